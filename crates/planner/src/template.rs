@@ -181,6 +181,15 @@ impl ValueDependence {
         self.reads.hold_in(eval) && self.computed.admits(eval)
     }
 
+    /// Whether [`Self::admits`] and [`Self::admits_computed`] hold for every execution.
+    #[doc(hidden)]
+    pub fn admits_all(&self) -> bool {
+        self.guards.is_empty()
+            && self.limits.is_empty()
+            && self.computed.is_empty()
+            && self.reads.are_plan_settings()
+    }
+
     /// Whether the plan contains another date than that of this execution.
     #[doc(hidden)]
     pub fn is_of_another_day(&self, eval: &EvalContext) -> bool {

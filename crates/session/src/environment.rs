@@ -220,17 +220,20 @@ impl Environment {
         exec
     }
 
+    /// What `NOW()` returns in a statement that begins now.
+    pub(crate) fn now_micros(&self) -> i64 {
+        self.vars.hot.timestamp_micros.unwrap_or_else(|| self.handles.clock.now_micros())
+    }
+
     /// For expressions.
     pub(crate) fn eval_context(&self, transaction: &TransactionState) -> EvalContext {
         let hot = &self.vars.hot;
         let literals = self.literal_encoding();
-        let clock = Arc::clone(&self.handles.clock);
-        let now_micros = hot.timestamp_micros.unwrap_or_else(|| clock.now_micros());
         EvalContext {
             time_zone: hot.time_zone.clone(),
             sql_mode: hot.sql_mode,
-            now_micros,
-            clock,
+            now_micros: self.now_micros(),
+            clock: Arc::clone(&self.handles.clock),
             warnings: self.statement.warnings.shared(),
             in_dml: false,
             ignore_errors: false,

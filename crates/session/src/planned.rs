@@ -19,6 +19,8 @@ pub(crate) struct Planned {
     pub(crate) base: tidewater_statement::Planned,
     pub(crate) fields: Arc<[ResultField]>,
     pub(crate) fingerprint: u64,
+    /// See [`ChosenPlan::suits_all_values`].
+    pub(crate) suits_all_values: bool,
     /// A plan on a materialized view, which is tried first.
     pub(crate) on_view: Option<Arc<ViewPlan>>,
 }
@@ -29,6 +31,7 @@ impl From<ChosenPlan<Arc<[ResultField]>>> for Planned {
             base: chosen.planned,
             fields: chosen.attachment,
             fingerprint: chosen.fingerprint,
+            suits_all_values: chosen.suits_all_values,
             on_view: None,
         }
     }

@@ -18,6 +18,7 @@ mod assignment;
 mod bodies;
 mod conditions;
 mod event;
+mod formulas;
 mod frame;
 mod function;
 mod interpreter;
@@ -51,6 +52,7 @@ use crate::transaction::TransactionState;
 pub(crate) use bodies::Bodies;
 pub(crate) use conditions::{get_diagnostics, run_signal};
 pub(crate) use event::EventScheduler;
+pub(crate) use formulas::Formula;
 pub(crate) use function::{called_function, run_function};
 pub(crate) use interpreter::buffered;
 pub(crate) use procedure::{called_procedure, run_call};
@@ -92,8 +94,12 @@ pub(crate) trait ProgramSession: Evaluator {
         query: &'a Statement,
         arguments: Arguments,
     ) -> Running<'a, StatementResult>;
-    /// Returns the one value of a query.
-    fn select_value<'a>(&'a mut self, query: &'a Statement, arguments: Arguments) -> Running<'a, Parameter>;
+    /// Returns the one value of a query, and its formula if it needed no operators.
+    fn select_value<'a>(
+        &'a mut self,
+        query: &'a Statement,
+        arguments: Arguments,
+    ) -> Running<'a, (Parameter, Option<Formula>)>;
     /// Ends an outermost CALL that has result sets, and links them with its outcome.
     fn chain_results(
         &mut self,
@@ -117,6 +123,9 @@ pub(crate) struct Compiled {
     pub(crate) body: Arc<ProgramBody>,
     /// In step with the body's variables; NULL for those that are not declared.
     types: Vec<FieldType>,
+    /// Those of `info`, shared with each call.
+    sql_mode: Arc<str>,
+    collation: Arc<str>,
     /// The character set in which the body's strings were sent.
     client_charset: Charset,
     /// The columns of OLD and NEW that a trigger reads.
@@ -191,6 +200,8 @@ impl Programs {
             info: Arc::clone(info),
             body,
             types,
+            sql_mode: info.sql_mode.as_str().into(),
+            collation: info.collation.as_str().into(),
             client_charset,
             read_columns,
             locked_tables,

@@ -8,6 +8,7 @@ pub(crate) mod transactions;
 use futures::future::BoxFuture;
 use tidewater_checks::SessionView;
 use tidewater_parser::ast::Expr;
+use tidewater_tuning::StatementKey;
 use tidewater_types::{Datum, FieldType, SqlError};
 
 use crate::environment::Environment;
@@ -21,6 +22,17 @@ pub(crate) trait SessionState: Send + 'static {
 /// What a statement needs whose operands are expressions, which may contain queries and stored functions.
 pub(crate) trait Evaluator: SessionState + SessionView {
     /// Evaluates an expression with the current statement's parameters.
-    fn evaluate_expr<'a>(&'a mut self, expr: &'a Expr)
-    -> BoxFuture<'a, Result<(Datum, FieldType), SqlError>>;
+    fn evaluate_expr<'a>(
+        &'a mut self,
+        expr: &'a Expr,
+    ) -> BoxFuture<'a, Result<(Datum, FieldType), SqlError>> {
+        self.evaluate_cached(expr, None)
+    }
+
+    /// The same with a cached plan, if a key identifies the expression.
+    fn evaluate_cached<'a>(
+        &'a mut self,
+        expr: &'a Expr,
+        key: Option<StatementKey>,
+    ) -> BoxFuture<'a, Result<(Datum, FieldType), SqlError>>;
 }

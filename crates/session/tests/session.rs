@@ -100,6 +100,8 @@ mod plan_dependencies;
 mod plans;
 #[path = "session/prefix_indexes.rs"]
 mod prefix_indexes;
+#[path = "session/program_loops.rs"]
+mod program_loops;
 #[path = "session/programs.rs"]
 mod programs;
 #[path = "session/propagation.rs"]

@@ -56,6 +56,10 @@ pub struct ChosenPlan<A> {
     pub attachment: A,
     /// How long [`PlanManager::plan`] planned; zero for a cached plan.
     pub planning_time: Duration,
+    /// It is cached for all values of the parameters' types, and reads no variable or date, so a session can use it
+    /// again while its settings are unchanged.
+    #[doc(hidden)]
+    pub suits_all_values: bool,
 }
 
 /// Where the plan of a statement came from.
@@ -261,6 +265,7 @@ impl<A: Clone> NodePlans<A> {
     pub fn adopt(&self, plan: Plan, schema: Arc<InfoSchema>) -> ChosenPlan<A> {
         self.optimizations.fetch_add(1, Relaxed);
         ChosenPlan {
+            suits_all_values: false,
             fingerprint: planner::fingerprint(&plan.root),
             attachment: (self.attach)(&plan),
             planned: Planned::new(plan, schema),

@@ -40,6 +40,10 @@ impl Computed {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.constants.is_empty() && self.casts.is_empty()
+    }
+
     #[inline]
     pub(super) fn admits(&self, eval: &EvalContext) -> bool {
         self.constants.iter().all(|constant| is_quiet(constant, eval))

@@ -122,9 +122,15 @@ impl ProgramState<'_> {
         if given.value.is_null() {
             return Ok(Datum::Null);
         }
+        let hot = &self.env.vars.hot;
         let context = ConvertContext {
+            sql_mode: hot.sql_mode,
+            strict: hot.sql_mode.is_strict(),
+            time_zone: hot.time_zone.clone(),
+            now_micros: self.env.now_micros(),
+            warnings: self.env.statement.warnings.shared(),
             column: name.into(),
-            ..tidewater_statement::convert_context(&self.env.eval_context(self.transaction))
+            row: 1,
         };
         let from =
             Some(&given.field_type).filter(|from| !from.is_string() || from.is_vector() || to.has_charset());

@@ -117,6 +117,9 @@ impl ProgramState<'_> {
 
     /// The same for the warnings of an instruction. As in MySQL, the last one that has a handler is taken.
     pub(super) fn handle_warnings(&mut self, address: usize, resume: usize) -> Option<usize> {
+        if self.env.statement.warnings.total() == 0 {
+            return None;
+        }
         let conditions = self.conditions();
         let (handler, raised) = conditions
             .iter()

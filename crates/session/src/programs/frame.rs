@@ -31,8 +31,8 @@ struct Surroundings {
     account: Option<AccountName>,
     roles: Vec<AccountName>,
     database: Option<Arc<str>>,
-    sql_mode: String,
-    collation: String,
+    sql_mode: Arc<str>,
+    collation: Arc<str>,
     client_charset: Charset,
     prepared_literals: Option<LiteralEncoding>,
     host: Option<Host>,
@@ -99,8 +99,8 @@ impl ProgramState<'_> {
             account,
             roles,
             database: Some(database),
-            sql_mode: info.sql_mode.clone(),
-            collation: info.collation.clone(),
+            sql_mode: Arc::clone(&program.sql_mode),
+            collation: Arc::clone(&program.collation),
             client_charset: program.client_charset,
             prepared_literals: None,
             host,
@@ -159,10 +159,11 @@ impl ProgramState<'_> {
         if client_charset != new.client_charset {
             self.env.vars.set_known("character_set_client", new.client_charset.name());
         }
-        let mut replace = |name: &str, value: String| {
-            let old = self.env.vars.by_name(name).to_owned();
+        let mut replace = |name: &str, value: Arc<str>| {
+            let id = tidewater_sysvars::find(name).expect("the variable is built in");
+            let old = Arc::clone(self.env.vars.get(id));
             if old != value {
-                self.env.vars.set_known(name, &value);
+                self.env.vars.set(id, &value);
             }
             old
         };

@@ -13,6 +13,7 @@ use tidewater_statement::WarningList;
 use tidewater_tuning::StatementKey;
 use tidewater_types::{Datum, ErrorCode, SqlError};
 
+use super::formulas::Formulas;
 use super::frame::Invocation;
 use super::{Compiled, ProgramSession, ProgramState};
 use crate::context::Arguments;
@@ -105,11 +106,13 @@ pub(super) async fn run_hosted(
 struct Interpreter<'p> {
     program: &'p Compiled,
     cursors: Vec<Option<RecordSet>>,
+    formulas: Formulas,
 }
 
 impl<'p> Interpreter<'p> {
     fn new(program: &'p Compiled) -> Self {
-        Self { program, cursors: program.body.cursors.iter().map(|_| None).collect() }
+        let cursors = program.body.cursors.iter().map(|_| None).collect();
+        Self { program, cursors, formulas: Formulas::default() }
     }
 
     async fn run(mut self, session: &mut dyn ProgramSession) -> Result<Datum, SqlError> {
@@ -148,6 +151,9 @@ impl<'p> Interpreter<'p> {
                     continue;
                 }
             };
+            if next <= address {
+                self.formulas.note_jump_back();
+            }
             address =
                 if has_own_warnings { state.handle_warnings(address, resume).unwrap_or(next) } else { next };
         }
@@ -158,26 +164,18 @@ impl<'p> Interpreter<'p> {
     }
 
     async fn step(&mut self, session: &mut dyn ProgramSession, address: usize) -> Result<Flow, SqlError> {
-        let (program, cursors) = (self.program, &mut self.cursors);
+        let program = self.program;
         let mut state = session.program_state();
-        let arguments = || Arguments {
-            values: state
-                .programs
-                .stack
-                .last()
-                .map_or_else(Vec::new, |frame| program.reads.parameters(address, &frame.variables)),
-            key: Some(StatementKey::Program(program.info.id, address)),
-        };
         let not_open = || SqlError::with(ErrorCode::SpCursorNotOpen, &[]);
         match &program.body.code[address] {
             Instruction::Run(statement, text) => {
-                let arguments = arguments();
+                self.formulas.forget();
+                let arguments = self.arguments(&state, address);
                 run_inner(session, statement, text, arguments).await?;
             }
             Instruction::Assign(variables, value) => {
-                let arguments = arguments();
                 state.transaction.begin_calls(state.env);
-                let value = session.select_value(value, arguments).await;
+                let value = self.value(session, address, value).await;
                 let mut state = session.program_state();
                 // Strict mode does not apply to conditions.
                 let assigned = if is_case_operand(&program.body, variables) {
@@ -189,32 +187,31 @@ impl<'p> Interpreter<'p> {
             }
             Instruction::Jump(target) => return Ok(Flow::Jump(*target)),
             Instruction::JumpUnless { condition, target, .. } => {
-                let arguments = arguments();
-                if session.select_value(condition, arguments).await?.value != Datum::Int(1) {
+                if self.value(session, address, condition).await?.value != Datum::Int(1) {
                     return Ok(Flow::Jump(*target));
                 }
             }
             Instruction::CaseNotFound => return Err(SqlError::with(ErrorCode::SpCaseNotFound, &[])),
-            Instruction::DeclareCursor(cursor) => cursors[*cursor] = None,
-            Instruction::Open(cursor) if cursors[*cursor].is_some() => {
+            Instruction::DeclareCursor(cursor) => self.cursors[*cursor] = None,
+            Instruction::Open(cursor) if self.cursors[*cursor].is_some() => {
                 return Err(SqlError::with(ErrorCode::SpCursorAlreadyOpen, &[]));
             }
             Instruction::Open(cursor) => {
-                let arguments = arguments();
+                self.formulas.forget();
+                let arguments = self.arguments(&state, address);
                 if let StatementResult::Rows(rows) =
                     session.open_cursor(&program.body.cursors[*cursor], arguments).await?
                 {
-                    cursors[*cursor] = Some(session.program_state().buffered(rows).await?);
+                    self.cursors[*cursor] = Some(session.program_state().buffered(rows).await?);
                 }
             }
             Instruction::Fetch(cursor, variables) => {
-                state.fetch(cursors[*cursor].as_mut().ok_or_else(not_open)?, variables).await?
+                state.fetch(self.cursors[*cursor].as_mut().ok_or_else(not_open)?, variables).await?
             }
-            Instruction::Close(cursor) => drop(cursors[*cursor].take().ok_or_else(not_open)?),
+            Instruction::Close(cursor) => drop(self.cursors[*cursor].take().ok_or_else(not_open)?),
             Instruction::EndHandler => return Ok(state.end_handler().map_or(Flow::Next, Flow::Jump)),
             Instruction::Return(value) => {
-                let arguments = arguments();
-                let value = session.select_value(value, arguments).await?;
+                let value = self.value(session, address, value).await?;
                 let to = program.info.returns.as_ref().map_or(&value.field_type, |result| &result.field_type);
                 let mut state = session.program_state();
                 state.check_strict_value()?;
@@ -222,6 +219,34 @@ impl<'p> Interpreter<'p> {
             }
         }
         Ok(Flow::Next)
+    }
+
+    fn arguments(&self, state: &ProgramState<'_>, address: usize) -> Arguments {
+        Arguments {
+            values: self.program.reads.parameters(address, state.variables()),
+            key: Some(StatementKey::Program(self.program.info.id, address)),
+        }
+    }
+
+    /// Evaluates the expression of an instruction, which is given as `SELECT expr`.
+    async fn value(
+        &mut self,
+        session: &mut dyn ProgramSession,
+        address: usize,
+        query: &Statement,
+    ) -> Result<Parameter, SqlError> {
+        let state = session.program_state();
+        let (numbers, warnings) = (self.program.reads.numbers(address), &state.env.statement.warnings);
+        if let Some(numbers) = numbers
+            && let Some(value) = self.formulas.evaluate(address, numbers, state.variables(), warnings)
+        {
+            return value;
+        }
+        let arguments = self.arguments(&state, address);
+        let (value, formula) =
+            session.select_value(query, arguments).await.inspect_err(|_| self.formulas.forget())?;
+        self.formulas.note(address, formula.filter(|_| numbers.is_some()));
+        Ok(value)
     }
 }
 
@@ -258,6 +283,10 @@ async fn run_inner(
 }
 
 impl ProgramState<'_> {
+    fn variables(&self) -> &[Parameter] {
+        self.programs.stack.last().map_or(&[], |frame| &frame.variables)
+    }
+
     async fn fetch(&mut self, cursor: &mut RecordSet, variables: &[usize]) -> Result<(), SqlError> {
         if cursor.fields().len() != variables.len() {
             return Err(SqlError::with(ErrorCode::SpWrongNoOfFetchArgs, &[]));

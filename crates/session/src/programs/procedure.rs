@@ -5,9 +5,11 @@ use std::sync::Arc;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{ProgramInfo, ProgramKind};
 use tidewater_ddl::no_such_program;
-use tidewater_parser::ast::{Call, Expr, ProgramVariable, Target};
+use tidewater_parser::ast::{Call, Expr, Literal, ProgramVariable, StringLiteral, Target};
+use tidewater_planner::template_parameter;
 use tidewater_statement::ResultTable;
 use tidewater_tuning::StatementKey;
+use tidewater_types::internal::Shortcut;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
 use super::interpreter::run_program;
@@ -64,6 +66,8 @@ async fn call_procedure(
             }
             let (value, field_type) = if parameter.mode == "OUT" {
                 (Datum::Null, FieldType::null())
+            } else if let Some(plain) = plain_value(session.state().0, arg) {
+                plain
             } else {
                 session.evaluate_expr(arg).await?
             };
@@ -94,6 +98,28 @@ async fn call_procedure(
         state.programs.results.get_mut().push(rows.with_status(StatusFlags::PS_OUT_PARAMS));
     }
     Ok(())
+}
+
+/// The value of an argument that is a variable, a parameter or a simple literal, and therefore needs no plan.
+fn plain_value(env: &Environment, arg: &Expr) -> Option<(Datum, FieldType)> {
+    if !env.db.shortcuts.has(Shortcut::PlanCache) {
+        return None;
+    }
+    let literal = match arg {
+        Expr::Parameter(number) => {
+            return env
+                .statement
+                .arguments
+                .get(*number)
+                .map(|own| (own.value.clone(), own.field_type.clone()));
+        }
+        Expr::Literal(number @ (Literal::Int(_) | Literal::Decimal(_))) => number,
+        Expr::Literal(text @ Literal::String(StringLiteral { charset: None, value })) if value.is_ascii() => {
+            text
+        }
+        _ => return None,
+    };
+    template_parameter(literal.clone(), env.literal_encoding().connection)
 }
 
 fn is_assignable(programs: &Programs, variable: usize) -> bool {

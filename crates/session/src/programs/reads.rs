@@ -16,6 +16,11 @@ impl Reads {
         Self(body.code.iter().map(read_by).collect())
     }
 
+    /// The variables that the instruction at `address` reads, unless it may read any.
+    pub(super) fn numbers(&self, address: usize) -> Option<&[usize]> {
+        self.0[address].as_deref()
+    }
+
     /// The parameters of the instruction at `address`. Those that it does not read are NULL or missing.
     pub(super) fn parameters(&self, address: usize, variables: &[Parameter]) -> Vec<Parameter> {
         let Some(numbers) = &self.0[address] else { return variables.to_vec() };

@@ -27,7 +27,7 @@ pub(super) async fn run(
     };
     let mut past = None;
     if let Some(time) = as_of {
-        let (value, _) = on_heap(|| session.evaluate(time)).await?;
+        let (value, _) = on_heap(|| session.evaluate(time, None)).await?;
         if value.is_null() {
             return Err(SqlError::with(ErrorCode::AsOf, &[&"as of timestamp cannot be NULL"]));
         }

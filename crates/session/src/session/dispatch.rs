@@ -78,7 +78,7 @@ impl Session {
                 Ok(self.env.ok())
             }
             Statement::SetRole(selection) => accounts::set_role(env, selection),
-            Statement::Set(items) => on_heap(|| set::run_set(self, items)).await,
+            Statement::Set(items) => on_heap(|| set::run_set(self, items, arguments.key)).await,
             Statement::SetTransaction(set) => {
                 on_heap(|| set::run_set_transaction(env, transaction, set)).await
             }
@@ -371,7 +371,7 @@ impl Session {
             (Command::ShowProfile(show), Some(recorder)) => sysviews::show_profile(recorder, show),
             (Command::Binlog(BinlogCommand::PurgeBefore(time)), _) => {
                 self.env.statement.arguments = arguments.values;
-                let (time, _) = on_heap(|| self.evaluate(time)).await?;
+                let (time, _) = on_heap(|| self.evaluate(time, None)).await?;
                 self.env.db.binlog().purge_before(cx, time).await?;
                 return Ok(StatementResult::Ok(self.env.ok()));
             }
@@ -439,7 +439,7 @@ impl Session {
     }
 
     async fn run_kill(&mut self, kill: &Kill) -> Result<OkResult, SqlError> {
-        let (value, _) = self.evaluate(&kill.id).await?;
+        let (value, _) = self.evaluate(&kill.id, None).await?;
         let id = match value {
             Datum::Int(id) => u64::try_from(id).unwrap_or(0),
             Datum::UInt(id) => id,

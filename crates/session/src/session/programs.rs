@@ -4,6 +4,7 @@ use std::vec::IntoIter;
 
 use tidewater_observe::StatementKind;
 use tidewater_parser::ast::{Expr, Statement};
+use tidewater_tuning::StatementKey;
 use tidewater_types::{Datum, FieldType, SqlError, on_heap};
 
 use super::Session;
@@ -12,7 +13,7 @@ use crate::context::Arguments;
 use crate::environment::Environment;
 use crate::prepared::Parameter;
 use crate::programs::locked_tables::Caller;
-use crate::programs::{ProgramSession, ProgramState, Running};
+use crate::programs::{Formula, ProgramSession, ProgramState, Running};
 use crate::result::{OkResult, RecordSet, StatementResult};
 use crate::statement::Request;
 use crate::statements::{Evaluator, SessionState};
@@ -46,7 +47,11 @@ impl ProgramSession for Session {
         on_heap(|| self.run_query(query, None, arguments))
     }
 
-    fn select_value<'a>(&'a mut self, query: &'a Statement, arguments: Arguments) -> Running<'a, Parameter> {
+    fn select_value<'a>(
+        &'a mut self,
+        query: &'a Statement,
+        arguments: Arguments,
+    ) -> Running<'a, (Parameter, Option<Formula>)> {
         on_heap(|| async move {
             if self.transaction.named_snapshot.is_some() || self.env.statement.callers_read.is_some() {
                 self.transaction.choose_stale_read(&mut self.env).await?;
@@ -72,7 +77,11 @@ impl SessionState for Session {
 }
 
 impl Evaluator for Session {
-    fn evaluate_expr<'a>(&'a mut self, expr: &'a Expr) -> Running<'a, (Datum, FieldType)> {
-        on_heap(|| self.evaluate(expr))
+    fn evaluate_cached<'a>(
+        &'a mut self,
+        expr: &'a Expr,
+        key: Option<StatementKey>,
+    ) -> Running<'a, (Datum, FieldType)> {
+        on_heap(move || self.evaluate(expr, key))
     }
 }

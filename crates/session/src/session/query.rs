@@ -14,7 +14,7 @@ use tidewater_parser::ast::{self, SelectInto, Target};
 use tidewater_planner::{PhysicalPlan, Plan, PlanContext, PlanError};
 use tidewater_rows::{Hooks, KeyQuery, LockList};
 use tidewater_sysviews::VirtualRows;
-use tidewater_tuning::PlanInput;
+use tidewater_tuning::{PlanInput, StatementKey};
 use tidewater_txn::Snapshot;
 use tidewater_types::internal::Shortcut;
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on_heap};
@@ -22,7 +22,7 @@ use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on
 use super::view_rewrite;
 use crate::context::{Arguments, Statement};
 use crate::dml::{self, DmlSession};
-use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, sql_error, tidb_error};
+use crate::error::{SCHEMA_CHANGED, from_exec, sql_error, tidb_error};
 use crate::files::examine_wanted;
 use crate::leaves::{Builder, StatementLeaves};
 use crate::metadata_locks::plan_and_lock;
@@ -30,8 +30,8 @@ use crate::phases::end_phase;
 use crate::planned::{Planned, reads, scans_without_index};
 use crate::prepared::Parameter;
 use crate::producer::{Producer, Start};
-use crate::programs::ProgramSession;
 use crate::programs::locked_tables::Caller;
+use crate::programs::{Formula, ProgramSession};
 use crate::query_end::QueryEnd;
 use crate::result::{RecordSet, Source, StatementResult, StatusFlags};
 use crate::session::Session;
@@ -525,7 +525,7 @@ impl Session {
         self.transaction.begin_calls(&self.env);
         let result = async {
             for expr in exprs {
-                self.evaluate(expr).await?;
+                self.evaluate(expr, None).await?;
             }
             self.env.process.found_rows.store(1, Ordering::Relaxed);
             Ok(())
@@ -535,23 +535,27 @@ impl Session {
     }
 
     /// The value of an expression, as `SELECT expr` gives it.
-    pub(super) async fn evaluate(&mut self, expr: &ast::Expr) -> Result<(Datum, FieldType), SqlError> {
+    pub(super) async fn evaluate(
+        &mut self,
+        expr: &ast::Expr,
+        key: Option<StatementKey>,
+    ) -> Result<(Datum, FieldType), SqlError> {
         // A constant is what it is, also where the time that was asked for is gone.
         if !matches!(expr, ast::Expr::Literal(_)) {
             self.transaction.choose_stale_read(&mut self.env).await?;
         }
-        let arguments = Arguments { values: self.env.statement.arguments.clone(), key: None };
-        let Parameter { value, field_type } =
+        let arguments = Arguments { values: self.env.statement.arguments.clone(), key };
+        let (Parameter { value, field_type }, _) =
             self.value_of(&tidewater_parser::internal::select_into(expr.clone()), arguments).await?;
         Ok((value, field_type))
     }
 
-    /// The one value of `SELECT expr`.
+    /// The one value of `SELECT expr`, and its formula if it needed no operators.
     pub(super) async fn value_of(
         &mut self,
         statement: &ast::Statement,
         arguments: Arguments,
-    ) -> Result<Parameter, SqlError> {
+    ) -> Result<(Parameter, Option<Formula>), SqlError> {
         let outer = self.env.statement.caller;
         self.env.statement.set_caller(Caller::Other);
         let found_rows = self.env.process.found_rows.load(Ordering::Relaxed);
@@ -565,7 +569,7 @@ impl Session {
         &mut self,
         statement: &ast::Statement,
         arguments: Arguments,
-    ) -> Result<Parameter, SqlError> {
+    ) -> Result<(Parameter, Option<Formula>), SqlError> {
         if self.must_open_for(statement) {
             on_heap(|| self.transaction.open(&self.env)).await?;
         }
@@ -577,20 +581,12 @@ impl Session {
             planned = self.plan_expression(statement, &context);
         }
         let planned = planned?;
+        if Formula::expr_of(&planned).is_some() {
+            let formula = Formula::new(planned, context);
+            return Ok((formula.value()?, Some(formula)));
+        }
         let field_type =
             planned.fields.first().map_or_else(FieldType::null, |field| field.field_type.clone());
-        if let PhysicalPlan::Projection(node) = &*planned.plan.root
-            && !planned.plan.traits.may_wait
-            && matches!(&*node.child, PhysicalPlan::TableDual(dual) if dual.count == 1 && dual.base.schema.is_empty())
-        {
-            let values = node.exprs[0]
-                .eval(&context.eval, &Chunk::new(Vec::new(), 1))
-                .map_err(|error| from_expr(&error))?;
-            return Ok(Parameter {
-                value: Chunk::new(vec![values], 1).datum(0, 0, node.exprs[0].field_type_ref()),
-                field_type,
-            });
-        }
         let (mut stored_type, mut first) = (FieldType::null(), Some(planned));
         let plan = |session: &mut Self, context: &Statement| {
             let planned = first.take().map_or_else(|| session.plan_expression(statement, context), Ok)?;
@@ -598,10 +594,11 @@ impl Session {
             Ok(planned)
         };
         let mut rows = Box::pin(self.run_by_newest_schema(&context, plan)).await?;
-        Ok(Parameter {
+        let value = Parameter {
             value: rows.next().await?.map_or(Datum::Null, |chunk| chunk.datum(0, 0, &stored_type)),
             field_type: rows.fields().first().map_or(field_type, |field| field.field_type.clone()),
-        })
+        };
+        Ok((value, None))
     }
 
     fn plan_expression(&mut self, query: &ast::Statement, context: &Statement) -> Result<Planned, SqlError> {

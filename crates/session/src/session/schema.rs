@@ -368,7 +368,7 @@ impl SchemaHost for Host<'_> {
     }
 
     async fn evaluate(&mut self, expr: &Expr) -> Result<(Datum, FieldType), SqlError> {
-        self.session.evaluate(expr).await
+        self.session.evaluate(expr, None).await
     }
 
     async fn first_value(&mut self, schema: &Arc<InfoSchema>, query: &Statement) -> Result<Datum, SqlError> {

@@ -6,6 +6,7 @@ use tidewater_parser::ast::{
 };
 use tidewater_schema::note_replaced_collations;
 use tidewater_sysvars::internal::{after_assignment, is_followed};
+use tidewater_tuning::StatementKey;
 use tidewater_txn::internal::Feature;
 use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, Warning, WarningLevel};
 
@@ -63,10 +64,16 @@ impl Change {
 
 /// SET: all values are computed and checked before the first is stored, so that it changes all or nothing, and an
 /// expression sees the variables as they were before.
-pub(crate) async fn run_set(session: &mut dyn Evaluator, items: &[SetItem]) -> Result<OkResult, SqlError> {
+pub(crate) async fn run_set(
+    session: &mut dyn Evaluator,
+    items: &[SetItem],
+    key: Option<StatementKey>,
+) -> Result<OkResult, SqlError> {
+    // In a stored program, each assignment is an instruction, whose key thus identifies its expression.
+    let key = key.filter(|key| matches!((key, items), (StatementKey::Program(..), [_])));
     let (env, transaction) = session.state();
     transaction.begin_calls(env);
-    let changes = all_checked(session, items).await;
+    let changes = all_checked(session, items, key).await;
     let (env, transaction) = session.state();
     let mut changes = transaction.end_calls(env, changes).await?;
     let mut globals = Vec::new();
@@ -90,10 +97,14 @@ pub(crate) async fn run_set(session: &mut dyn Evaluator, items: &[SetItem]) -> R
     Ok(env.ok())
 }
 
-async fn all_checked(session: &mut dyn Evaluator, items: &[SetItem]) -> Result<Vec<Change>, SqlError> {
+async fn all_checked(
+    session: &mut dyn Evaluator,
+    items: &[SetItem],
+    key: Option<StatementKey>,
+) -> Result<Vec<Change>, SqlError> {
     let mut changes = Vec::with_capacity(items.len());
     for item in items {
-        changes.push(checked(session, item).await?);
+        changes.push(checked(session, item, key).await?);
     }
     let (env, _) = session.state();
     env.process.holdings.check_values(changes.iter().filter_map(|change| match change {
@@ -103,7 +114,11 @@ async fn all_checked(session: &mut dyn Evaluator, items: &[SetItem]) -> Result<V
     Ok(changes)
 }
 
-async fn checked(session: &mut dyn Evaluator, item: &SetItem) -> Result<Change, SqlError> {
+async fn checked(
+    session: &mut dyn Evaluator,
+    item: &SetItem,
+    key: Option<StatementKey>,
+) -> Result<Change, SqlError> {
     check_set_item(session, item)?;
     match item {
         SetItem::System { scope, name, value } => {
@@ -116,7 +131,7 @@ async fn checked(session: &mut dyn Evaluator, item: &SetItem) -> Result<Change, 
             Ok(change)
         }
         SetItem::User { name, value } => {
-            let (value, field_type) = session.evaluate_expr(value).await?;
+            let (value, field_type) = session.evaluate_cached(value, key).await?;
             Ok(Change::User { name: name.to_lowercase(), value, field_type })
         }
         SetItem::Names { charset, collation } => {

@@ -144,6 +144,9 @@ impl<A: Clone> Variant<A> {
             fingerprint: cached.fingerprint,
             attachment: cached.attachment.clone(),
             planning_time: Duration::ZERO,
+            suits_all_values: self.class.is_none()
+                && self.settings.is_empty()
+                && self.dependence.admits_all(),
         })
     }
 

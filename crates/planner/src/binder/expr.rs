@@ -12,7 +12,7 @@ use tidewater_parser::ast;
 use tidewater_types::{Collation, ErrorCode, EvalType, FieldType, SqlMode, TypeCode, TypeFlags, deeper};
 
 use super::literal::{charset, integer_literal};
-use super::result_type::with_type;
+use super::result_type::{ComputedColumns, with_type};
 use super::scope::column_text;
 use super::{Binder, Env, Scope};
 use crate::PlanError;
@@ -164,7 +164,7 @@ impl Binder<'_> {
                 let arg = self.bind_expr(env, expr)?;
                 let field_type = self.cast_type(to)?;
                 self.reject_call(cast_error(arg.field_type_ref(), to))?;
-                let mut cast = explicit_cast(arg, field_type);
+                let mut cast = explicit_cast(&self.computed, arg, field_type);
                 self.computed.keep_number_in_json(&mut cast);
                 Ok(cast)
             }
@@ -172,7 +172,8 @@ impl Binder<'_> {
             E::ConvertUsing { expr, charset: name } => {
                 let arg = self.bind_expr(env, expr)?;
                 let collation = self.cx.eval.default_collation(charset(name)?);
-                let mut cast = explicit_cast(arg, FieldType::string().with_collation(collation));
+                let to = FieldType::string().with_collation(collation);
+                let mut cast = explicit_cast(&self.computed, arg, to);
                 // `CHAR(65 USING utf16)` has no stronger claim than a literal.
                 if let Expr::Function(call) = &mut cast
                     && matches!(&**expr, E::Function(inner) if inner.name == "char")
@@ -558,8 +559,10 @@ impl Binder<'_> {
                 Some(operand) if volatile.is_none() => {
                     // Unlike `=`, CASE and IN accept a string that is not a date.
                     let has_date = [operand, &when].iter().any(|side| side.field_type_ref().is_time());
-                    let (name, pair) =
-                        (if has_date { "in" } else { "eq" }, json_as_text([operand.clone(), when]));
+                    let (name, pair) = (
+                        if has_date { "in" } else { "eq" },
+                        json_as_text(&self.computed, [operand.clone(), when]),
+                    );
                     let pair =
                         in_shared_collation(times_beside_dates(&pair, self.cx.eval).unwrap_or(pair), shared);
                     let replaces_literals = self.template.as_ref().is_some_and(|own| own.replaces_literals());
@@ -686,7 +689,7 @@ fn cast_length(arg: &Expr, to: &FieldType) -> i32 {
 }
 
 /// A cast that the statement spells out. The result has its type even if no value changes.
-fn explicit_cast(arg: Expr, to: FieldType) -> Expr {
+fn explicit_cast(computed: &ComputedColumns, arg: Expr, to: FieldType) -> Expr {
     // An invalid date, or bytes that are not valid text, become NULL. MySQL declares JSON nullable, too.
     let may_be_null = !arg.field_type_ref().is_not_null()
         || to.is_time()
@@ -698,7 +701,8 @@ fn explicit_cast(arg: Expr, to: FieldType) -> Expr {
         ..to
     };
     let is_string = to.is_string();
-    let mut cast = with_type(arg, to);
+    // A column that needs no conversion would keep its own claim.
+    let mut cast = computed.with_claim(with_type(arg, to));
     // As strong as a column: `column = CAST('a' AS BINARY)` compares bytes.
     if let (true, Expr::Function(call)) = (is_string, &mut cast) {
         call.coercibility = Coercibility::Implicit;
@@ -756,9 +760,12 @@ pub(super) fn operator_name(op: ast::BinaryOp) -> &'static str {
 }
 
 /// Unlike `=`, CASE compares JSON with text as text.
-fn json_as_text(pair: [Expr; 2]) -> Vec<Expr> {
+fn json_as_text(computed: &ComputedColumns, pair: [Expr; 2]) -> Vec<Expr> {
     let is_json = |expr: &Expr| expr.field_type().code == TypeCode::Json;
     let has_text = pair.iter().any(|expr| !is_json(expr) && expr.field_type().is_string());
     let text = FieldType::string().with_collation(Collation::Utf8mb4Bin);
-    pair.map(|expr| if has_text && is_json(&expr) { explicit_cast(expr, text.clone()) } else { expr }).into()
+    pair.map(
+        |expr| if has_text && is_json(&expr) { explicit_cast(computed, expr, text.clone()) } else { expr },
+    )
+    .into()
 }

@@ -481,9 +481,15 @@ impl Binder<'_> {
         list: &[ast::Expr],
         negated: bool,
     ) -> Result<Expr, PlanError> {
-        if !is_row(expr) {
+        let mut row = is_row(expr).then(|| self.bind_nested_row(env, expr)).transpose()?;
+        // A subquery of one column is a value. Unlike rows, values are all compared under one collation.
+        let scalar = row.take_if(|row| row.widths == [1]).and_then(|mut row| row.values.pop());
+        let Some(row) = row else {
             let mut args = Vec::with_capacity(1 + list.len());
-            args.push(self.bind_expr(env, expr)?);
+            args.push(match scalar {
+                Some(value) => self.passed_on(value),
+                None => self.bind_expr(env, expr)?,
+            });
             // Each type that is made anew is an allocation.
             let integer = FieldType::int();
             for item in list {
@@ -504,8 +510,7 @@ impl Binder<'_> {
                 _ => self.compare("in", args)?,
             };
             return self.negate_if(is_in, negated);
-        }
-        let row = self.bind_nested_row(env, expr)?;
+        };
         let mut any = Vec::new();
         for item in list {
             let item = self.bind_nested_row(env, item)?;
@@ -543,9 +548,11 @@ impl Binder<'_> {
                 case.branches.iter().zip(&mut branches).map(|(written, bound)| (&written.0, &mut bound.0));
             self.type_parameters(whens.chain([(written, &mut operand)]));
         }
-        let whens = branches.iter().map(|(when, _)| when);
-        let shared =
-            operand.as_ref().and_then(|operand| shared_collation([operand].into_iter().chain(whens)));
+        let shared = operand.as_ref().filter(|own| own.field_type_ref().has_charset()).and_then(|operand| {
+            let compared = [operand].into_iter().chain(branches.iter().map(|(when, _)| when));
+            let claims: Vec<Expr> = compared.map(|own| self.computed.with_claim(own.clone())).collect();
+            shared_collation(&claims)
+        });
         for (when, then) in branches {
             args.push(match &operand {
                 // MySQL compares the internal forms of a TIME and a date here, which are never equal.

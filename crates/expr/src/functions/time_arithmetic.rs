@@ -314,11 +314,15 @@ fn timediff_operand(
     let mode = lenient(call.eval);
     let parsed =
         if is_beside_date { Some(Time::parse(&text, 6, mode)) } else { parse_with_time_of_day(&text, mode) };
-    let has_time = matches!(parsed, Some(Ok(parsed)) if parsed.has_time);
-    if !is_beside_date && !has_time {
+    if !is_beside_date && !matches!(parsed, Some(Ok(_))) {
         let duration = to_duration(datum, &from, &FieldType::duration(6), call.eval)?;
         return Ok(duration.map(|duration| (TypeCode::Duration, duration.micros())));
     }
+    let has_time = match from.eval_type() {
+        EvalType::String | EvalType::Json => matches!(parsed, Some(Ok(parsed)) if parsed.has_time),
+        // A number is a DATE if it has up to eight digits, but 0 is a DATETIME.
+        _ => !(1.0..1e8).contains(&to_f64(datum, &from, call.eval)?),
+    };
     match to_time(datum, &from, &FieldType::datetime(6), call.eval)? {
         Some(time) if !is_beside_date && !time.has_zero_part() && !time.is_calendar_date() => {
             call.eval.truncated("time", time.format(0).as_bytes()).map(|()| None)

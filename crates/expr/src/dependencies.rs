@@ -108,13 +108,6 @@ pub(crate) fn takes_current_date(call: &FunctionCall) -> bool {
 
 /// Whether a call may convert between an instant and local time. A string with an offset is an instant too.
 fn converts_zones(call: &FunctionCall) -> bool {
-    let may_have_offset = |arg: &Expr| match arg {
-        Expr::Literal { value: Datum::Bytes(text), .. } => {
-            let parsed = || Time::parse(&String::from_utf8_lossy(text), 6, SqlMode::ALLOW_INVALID_DATES);
-            text.contains(&b':') && parsed().is_ok_and(|parsed| parsed.offset_seconds.is_some())
-        }
-        _ => matches!(arg.field_type_ref().eval_type(), EvalType::String | EvalType::Json),
-    };
     let traits = call.function.traits;
     // STR_TO_DATE() has no specifier for an offset.
     let parses_times = || {
@@ -125,6 +118,25 @@ fn converts_zones(call: &FunctionCall) -> bool {
     traits.contains(FunctionTraits::TIME_ZONE)
         || types(call).any(|own| own.code == TypeCode::Timestamp)
         || (parses_times() && call.args.iter().any(may_have_offset))
+}
+
+/// Whether a value may be text that ends in an offset or in `Z`.
+fn may_have_offset(expr: &Expr) -> bool {
+    match expr {
+        Expr::Literal { value: Datum::Bytes(text), .. } => {
+            Time::parse(&String::from_utf8_lossy(text), 6, SqlMode::ALLOW_INVALID_DATES)
+                .is_ok_and(|parsed| parsed.offset_seconds.is_some())
+        }
+        Expr::Literal { value: Datum::Null, .. } => false,
+        _ if !matches!(expr.field_type_ref().eval_type(), EvalType::String | EvalType::Json) => false,
+        Expr::Function(call) => match (call.function.name, &call.args[..]) {
+            ("cast", [from]) => !from.field_type_ref().is_time(),
+            // These return one of their arguments.
+            ("case" | "coalesce" | "if" | "ifnull", args) => deeper(|| args.iter().any(may_have_offset)),
+            _ => true,
+        },
+        _ => true,
+    }
 }
 
 fn has_date(call: &FunctionCall) -> bool {

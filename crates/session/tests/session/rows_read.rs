@@ -172,3 +172,30 @@ async fn expression_indexes_serve_conditions_that_repeat_them() {
     }
     database.close().await;
 }
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_virtual_column_is_searched_in_another_zone_unless_it_can_read_an_offset() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    rows(&mut session, "CREATE DATABASE zones; USE zones").await;
+    for (expr, is_searched) in [
+        ("COALESCE(dt, '9999-12-31')", true),
+        ("IF(dt IS NULL, '9999-12-31 00:00:00', dt)", true),
+        ("COALESCE(dt, s)", false),
+        ("COALESCE(dt, '2030-01-01 00:00:00+01:00')", false),
+        ("COALESCE(dt, '2030-01-01 00.00.00+01')", false),
+    ] {
+        let setup = format!(
+            "SET time_zone = '+00:00'; DROP TABLE IF EXISTS t;
+             CREATE TABLE t (id INT PRIMARY KEY, dt DATETIME, s VARCHAR(30), g DATETIME AS ({expr}), KEY (g));
+             INSERT INTO t (id, dt) VALUES (1, '2020-01-01'), (2, '2020-01-02');
+             SET time_zone = '+03:00'"
+        );
+        rows(&mut session, &setup).await;
+        let sql = "SELECT id FROM t WHERE g = '2020-01-01'";
+        assert_eq!(rows(&mut session, sql).await, [["1"]], "{expr}");
+        let plan = plan(&mut session, sql).await;
+        assert_eq!(plan.contains("IndexRangeScan"), is_searched, "{expr}: {plan}");
+    }
+    database.close().await;
+}

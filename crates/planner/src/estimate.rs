@@ -39,7 +39,7 @@ const COMPUTED_VALUES_MAX: f64 = 200.0;
 
 /// Estimates, with what is known of the columns noted on the way.
 pub(crate) struct Estimator<'a> {
-    eval: &'a EvalContext,
+    pub(crate) eval: &'a EvalContext,
     /// Distinct values by column id.
     ndv: BTreeMap<u64, f64>,
     /// The analyzed table and its column that a column's values come from.

@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidewater_expr::{AggregateCall, ColumnRef, Expr, TableFunction, WindowCall};
+use tidewater_expr::{AggregateCall, ColumnRef, EvalContext, Expr, TableFunction, WindowCall};
 use tidewater_plan::{JoinKind, LockWait, ScanColumn, SortItem, TableSource};
 use tidewater_stats::TableStats;
 use tidewater_types::{TypeFlags, deeper};
 
-use crate::equality::matches_one_value;
+use crate::equality::{matches_one_value, matches_one_value_in_zone};
 use crate::expr_tools::{begins_with, column_ids};
 use crate::hints::{AccessHints, SubqueryHint};
 use crate::storage::Storage;
@@ -692,11 +692,13 @@ impl Join {
         }))
     }
 
-    /// The columns of the right side that are compared as they are grouped, each with what it has to equal.
-    pub(crate) fn right_keys(&self) -> Vec<(Expr, ColumnRef)> {
+    /// The IDs of the right side's columns of which a left row matches one value, in the session's time zone.
+    pub(crate) fn right_keys(&self, ctx: &EvalContext) -> BTreeSet<u64> {
         let key = |(left, right, null_safe, position): (Expr, Expr, bool, usize)| {
-            let column = self.matched_column(position, &right, &left).filter(|_| !null_safe)?.clone();
-            Some((left, column))
+            let (Expr::Column(column), Expr::Function(call)) = (&right, &self.conditions[position]) else {
+                return None;
+            };
+            (!null_safe && matches_one_value_in_zone(call, &right, &left, ctx)).then_some(column.unique_id)
         };
         self.equalities().into_iter().filter_map(key).collect()
     }
@@ -710,8 +712,8 @@ impl Join {
     }
 
     /// Whether a left row meets at most one right row.
-    pub(crate) fn has_one_match(&self) -> bool {
-        let joined: BTreeSet<u64> = self.right_keys().iter().map(|(_, column)| column.unique_id).collect();
+    pub(crate) fn has_one_match(&self, ctx: &EvalContext) -> bool {
+        let joined = self.right_keys(ctx);
         !joined.is_empty() && self.right.unique_keys().iter().any(|key| key.is_subset(&joined))
     }
 

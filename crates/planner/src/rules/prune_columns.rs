@@ -73,7 +73,7 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
             }
         }
         Logical::Join(join)
-            if (only_repeats_rows(join, required) && join.has_one_match())
+            if (only_repeats_rows(join, required) && join.has_one_match(ctx))
                 || is_unread_subquery(join, required) =>
         {
             *plan = join.left.take();

@@ -25,7 +25,7 @@ const ROWS_PER_LOOKUP: f64 = 8.0;
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     apply_below(&mut plan, cx, apply)?;
     let Logical::Join(join) = &mut plan else { return Ok(plan) };
-    if is_convertible(join) && join.has_one_match() {
+    if is_convertible(join) && join.has_one_match(cx.eval) {
         join.kind = JoinKind::Inner;
     } else if let Some(keys) = grouping_keys(join, cx.eval)
         && (join.subquery == Some(SubqueryHint::InnerJoin)

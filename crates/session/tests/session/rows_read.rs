@@ -129,11 +129,13 @@ async fn a_timestamp_is_planned_like_a_datetime_where_clocks_are_never_set() {
         INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 900)
         SELECT i, '2020-01-01' + INTERVAL i HOUR FROM n;
         INSERT INTO u SELECT id, dt, dt FROM t;
+        CREATE TABLE once (ts TIMESTAMP NOT NULL PRIMARY KEY);
         ANALYZE TABLE t, u";
     rows(&mut session, setup).await;
     for (sql, expected, avoided) in [
         ("SELECT SUM(id) FROM t WHERE dt IN (SELECT ts FROM u WHERE id < 4)", "6", "FullScan"),
         ("SELECT SUM((SELECT COUNT(*) FROM u WHERE u.copy = t.dt)) FROM t", "900", "Apply"),
+        ("SELECT COUNT(*) FROM t LEFT JOIN once ON once.ts = t.dt", "900", "Join"),
         (
             "SELECT SUM(id) FROM (SELECT id, dt FROM t UNION ALL SELECT id, ts FROM u) x WHERE dt = '2020-01-02'",
             "48",

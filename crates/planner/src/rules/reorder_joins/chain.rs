@@ -267,8 +267,7 @@ impl Attachment {
     /// The rows that come out for each one of the tree that a leaf with so many rows is attached to.
     pub(super) fn rows_per_row(&self, leaf: &Logical, rows: f64, estimator: &Estimator<'_>) -> f64 {
         let rows = estimator.rows_per_left_row(&self.join, rows);
-        let joined: BTreeSet<u64> =
-            self.join.right_keys().iter().map(|(_, column)| column.unique_id).collect();
+        let joined = self.join.right_keys(estimator.eval);
         if leaf.unique_keys().iter().any(|key| key.is_subset(&joined)) { rows.min(1.0) } else { rows }
     }
 }

@@ -222,9 +222,11 @@ pub(crate) fn gives_same_values(a: &Expr, b: &Expr) -> bool {
         }
         (Expr::Function(a), Expr::Function(b)) => {
             let (own, other) = (&a.field_type, &b.field_type);
+            // The declared length of UNHEX follows the character set of its digits, and cuts nothing.
+            let is_unhex = a.function.name == "unhex";
             a.function.name == b.function.name
                 && a.args.len() == b.args.len()
-                && (own == other || are_similar_texts(own, other))
+                && (own == other || are_similar_texts(own, other) || is_unhex)
                 && (a.collation == b.collation || ignores_collation(a))
                 && deeper(|| a.args.iter().zip(&b.args).all(|(a, b)| gives_same_values(a, b)))
         }

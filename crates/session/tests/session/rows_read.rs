@@ -201,3 +201,19 @@ async fn a_virtual_column_is_searched_in_another_zone_unless_it_can_read_an_offs
     }
     database.close().await;
 }
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn an_index_on_a_binary_digest_serves_utf8mb3_connections() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    let setup = "CREATE DATABASE digests; USE digests;
+        CREATE TABLE t (id INT PRIMARY KEY, s VARCHAR(9), KEY ((UNHEX(MD5(s)))));
+        INSERT INTO t VALUES (1, 'a'), (2, 'b');
+        SET NAMES utf8mb3";
+    rows(&mut session, setup).await;
+    let sql = "SELECT id FROM t WHERE UNHEX(MD5(s)) = UNHEX(MD5('a'))";
+    assert_eq!(rows(&mut session, sql).await, [["1"]]);
+    let plan = plan(&mut session, sql).await;
+    assert!(plan.contains("IndexRangeScan"), "{plan}");
+    database.close().await;
+}

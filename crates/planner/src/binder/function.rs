@@ -170,13 +170,19 @@ impl Binder<'_> {
     fn call_for_reuse(&mut self, name: &str, def: &FunctionDef, args: Vec<Expr>) -> Result<Expr, PlanError> {
         // Such a call may keep state in the plan, as RAND(seed) does. What calls read is recorded when they read it.
         self.cacheable &= def.is_deterministic() || args.is_empty();
-        if self.template.is_none() {
+        let Some(replaces_literals) = self.template.as_ref().map(|own| own.replaces_literals()) else {
             return self.call(name, args);
-        }
-        // Some functions derive their type from the value of a constant.
+        };
+        // Some functions derive their type from the value of a constant, but not from that of a bound parameter.
         let literal_type = match args.iter().any(|arg| arg.contains(&Expr::is_implicit_parameter)) {
             true => {
-                let known = args.iter().map(|arg| with_values(arg, self.cx.eval)).collect();
+                let mut as_written = |part: Expr| match part {
+                    Expr::Parameter { .. } if replaces_literals || part.is_implicit_parameter() => {
+                        with_values(&part, self.cx.eval)
+                    }
+                    _ => part,
+                };
+                let known = args.iter().map(|arg| arg.clone().transform(&mut as_written)).collect();
                 Some(self.call(name, known)?.field_type())
             }
             false => None,

@@ -456,7 +456,11 @@ impl<L: Leaves> Builder<L> {
         let factory = Box::new(move |ctx: &ExecContext, keys: Vec<Vec<Datum>>| {
             Self { lookup_keys: Some(keys.into()), ..builder.with_exec(ctx) }.build(&inner)
         });
-        let join = IndexJoin::new(self.ctx(), outer, factory, spec).keeping_order(sort_keys(&node.order));
+        let mut join = IndexJoin::new(self.ctx(), outer, factory, spec).keeping_order(sort_keys(&node.order));
+        // The estimates of other operators count only the rows that a limit takes.
+        if node.outer.children().is_empty() {
+            join = join.with_outer_rows(node.outer.rows() as u64);
+        }
         Ok(Box::new(join.reading_ahead(!self.leaves.locks_as_it_reads(&node.outer))))
     }
 }
@@ -467,9 +471,11 @@ fn over(ctx: &ExecContext, plan: &PhysicalPlan, child: BoxedOperator) -> Result<
         PhysicalPlan::Selection(node) => {
             let mut selection = Selection::new(ctx, child, node.conditions.clone());
             // It holds conditions that the reader would test, had the transaction not written to the table. Each row
-            // that an apply reads ahead costs a run of its subquery.
-            selection.passes_on_hint =
-                matches!(*node.child, PhysicalPlan::UnionScan(_) | PhysicalPlan::Apply(_));
+            // that an apply reads ahead costs a run of its subquery, and each of an index join a lookup.
+            selection.passes_on_hint = matches!(
+                *node.child,
+                PhysicalPlan::UnionScan(_) | PhysicalPlan::Apply(_) | PhysicalPlan::IndexJoin(_)
+            );
             Box::new(selection)
         }
         PhysicalPlan::Projection(node) => Box::new(Projection::new(ctx, child, node.exprs.clone())),

@@ -56,6 +56,8 @@ pub struct IndexJoin {
     batch_rows: usize,
     /// Otherwise a batch is one chunk of outer rows.
     reads_ahead: bool,
+    /// About how many rows the outer side has in all.
+    outer_rows: u64,
     order: Vec<SortKey>,
     current: Option<BoxedOperator>,
     /// What the last batch has left of an outer chunk.
@@ -85,6 +87,7 @@ impl IndexJoin {
             schema,
             batch_rows: BATCH_ROWS_INITIAL,
             reads_ahead: true,
+            outer_rows: u64::MAX,
             order: Vec::new(),
             current: None,
             rest: None,
@@ -101,6 +104,10 @@ impl IndexJoin {
 
     pub(crate) fn reading_ahead(self, reads_ahead: bool) -> IndexJoin {
         IndexJoin { reads_ahead, ..self }
+    }
+
+    pub(crate) fn with_outer_rows(self, outer_rows: u64) -> IndexJoin {
+        IndexJoin { outer_rows, ..self }
     }
 
     /// The next batch of outer rows.
@@ -212,7 +219,8 @@ impl Operator for IndexJoin {
     }
 
     fn expect_rows(&mut self, rows: u64) {
-        if !self.order.is_empty() {
+        // A scan that finds few rows probably runs to its end, and the hint would keep it on one core.
+        if !self.order.is_empty() || rows.max(BATCH_ROWS_INITIAL as u64) < self.outer_rows {
             self.batch_rows = rows.clamp(BATCH_ROWS_MIN as u64, BATCH_ROWS_INITIAL as u64) as usize;
             self.outer.expect_rows(rows);
         }

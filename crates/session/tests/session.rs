@@ -54,6 +54,8 @@ mod interrupted_alter;
 mod interrupted_ddl;
 #[path = "session/isolation.rs"]
 mod isolation;
+#[path = "session/join_reads.rs"]
+mod join_reads;
 #[path = "session/keyed_statements.rs"]
 mod keyed_statements;
 #[path = "session/kill.rs"]

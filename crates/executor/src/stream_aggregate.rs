@@ -142,7 +142,8 @@ impl Operator for StreamAggregate {
 
     fn expect_rows(&mut self, rows: u64) {
         if !self.plan.group_by.is_empty() {
-            self.child.expect_rows(rows);
+            // A group ends only with the first row of the next.
+            self.child.expect_rows(rows.saturating_add(1));
         }
     }
 

@@ -564,11 +564,23 @@ pub(super) fn scan_direction(path: &Path, required: &Required, source: &DataSour
     {
         key.extend(source.handle_columns().iter().map(|(_, column)| column.unique_id));
     }
+    // Two passes of a repeated hour are different keys that may sort as equal.
+    let is_key = |(_, column): &(ScanColumn, ColumnRef)| {
+        key.contains(&column.unique_id) && column.field_type.code != TypeCode::Timestamp
+    };
+    let is_total = || {
+        let handle = source.handle_columns();
+        !handle.is_empty() && handle.iter().all(is_key)
+    };
     // Columns with one value may stand anywhere in the order, in either direction.
     let (fixed, rest) = key.split_at(path.fixed_columns.min(key.len()));
     let (mut rest, mut desc, mut desc_of_fixed) = (rest.iter().peekable(), None, None);
     for item in &required.order {
         let id = sorted_column(source, &item.expr)?;
+        // No ties are left for further items to order, as in the grouping of `SELECT DISTINCT t.*`.
+        if desc.is_some() && rest.peek().is_none() && is_total() {
+            break;
+        }
         if fixed.contains(&id) {
             desc_of_fixed.get_or_insert(item.desc);
         } else if !has_one_value(source, id) {

@@ -44,3 +44,25 @@ async fn a_limit_ends_the_scans_of_a_join() {
     }
     database.close().await;
 }
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_page_is_read_in_the_order_of_a_key() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    rows(&mut session, SETUP).await;
+    let queries = [
+        "SELECT DISTINCT p.* FROM posts p JOIN tags t ON t.post = p.id ORDER BY p.id DESC LIMIT 3",
+        "SELECT * FROM posts ORDER BY parent DESC, id DESC, score LIMIT 3",
+    ];
+    for sql in queries {
+        assert_eq!(from_few_rows(&mut session, sql).await, ["2000", "1999", "1998"], "{sql}");
+    }
+    rows(&mut session, "BEGIN; UPDATE posts SET score = -1 WHERE id = 1999").await;
+    for sql in queries {
+        let page = rows(&mut session, sql).await;
+        let page = Vec::from_iter(page.iter().map(|row| row[..3].join(" ")));
+        assert_eq!(page, ["2000 1000 5", "1999 999 -1", "1998 999 3"], "{sql}");
+    }
+    rows(&mut session, "ROLLBACK").await;
+    database.close().await;
+}

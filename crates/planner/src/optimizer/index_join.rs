@@ -6,6 +6,7 @@
 //! made. Other inner sides are the matter of `nested_lookup`.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr, build_cast};
@@ -251,6 +252,16 @@ impl Optimizer<'_> {
                 let values = lookup_keys(&path, pairs, &source)?;
                 Some((self.lookup(&source, &path, values.len()), path, values))
             });
+            let paths = Vec::from_iter(paths);
+            let keys = Vec::from_iter(paths.iter().map(|(_, path, values)| key_columns(path, values.len())));
+            // Without statistics, a tenant is guessed to have as few rows as one of its users.
+            let is_outdone = |path: &Path, columns: usize| {
+                let own = key_columns(path, columns);
+                source.stats.pseudo
+                    && !finds_one_row(path, columns)
+                    && keys.iter().any(|other| other.len() > own.len() && own.is_subset(other))
+            };
+            let paths = paths.into_iter().filter(|(_, path, values)| !is_outdone(path, values.len()));
             let cheapest = paths.min_by(|one, other| cost(&one.0).total_cmp(&cost(&other.0)));
             possible.extend(cheapest.map(|(priced, path, values)| Way {
                 table,
@@ -313,8 +324,7 @@ impl Optimizer<'_> {
     }
 
     fn rows_per_lookup(&self, source: &DataSource, path: &Path, columns: usize) -> f64 {
-        let width = path.index.as_ref().map_or(path.key.len(), |index| index.columns.len());
-        if path.unique && columns == width {
+        if finds_one_row(path, columns) {
             return 1.0;
         }
         let stats = source.stats_of(path.index.as_ref());
@@ -331,6 +341,16 @@ impl Optimizer<'_> {
             .fold(1.0, f64::max);
         (rows / ndv).max(1.0)
     }
+}
+
+/// The ids of the first columns of a path's key.
+fn key_columns(path: &Path, columns: usize) -> BTreeSet<u64> {
+    path.key[..columns].iter().map(|(_, column)| column.unique_id).collect()
+}
+
+/// Whether the first columns of a path's key are a whole unique key.
+fn finds_one_row(path: &Path, columns: usize) -> bool {
+    path.unique && columns == path.index.as_ref().map_or(path.key.len(), |index| index.columns.len())
 }
 
 fn can_look_up(source: &DataSource) -> bool {

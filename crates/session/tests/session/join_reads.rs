@@ -66,3 +66,16 @@ async fn a_page_is_read_in_the_order_of_a_key() {
     rows(&mut session, "ROLLBACK").await;
     database.close().await;
 }
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_join_without_statistics_uses_all_known_columns_of_a_key() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    rows(&mut session, SETUP).await;
+    let setup = "CREATE TABLE votes (site INT, id INT, post INT, v INT, PRIMARY KEY (site, id), KEY (site, post));
+        INSERT INTO votes SELECT 1, id + 10, id, 0 FROM posts";
+    rows(&mut session, setup).await;
+    let sql = "SELECT v.id, v.v FROM posts p JOIN votes v ON v.site = p.score AND v.post = p.parent WHERE p.id = 8";
+    assert_eq!(from_few_rows(&mut session, sql).await, ["14"]);
+    database.close().await;
+}

@@ -19,7 +19,7 @@ use super::{Optimizer, Required, base, bind_all, cost, handle_positions};
 use crate::PlanError;
 use crate::cost_factors::{Priced, ScanCost};
 use crate::equality::matches_one_value;
-use crate::expr_tools::{column_ids, covered_by, is_safe_on_any_row};
+use crate::expr_tools::{as_call, column_ids, covered_by, is_safe_on_any_row};
 use crate::logical::{DataSource, place_scan_columns};
 use crate::ranges::Ranges;
 
@@ -254,7 +254,7 @@ impl Optimizer<'_> {
             // In order, regions are read one after the other.
             cost += scanned * 0.2;
         }
-        if source.locks_ranges && !path.is_restricted {
+        if source.locks_ranges && (!path.is_restricted || only_excludes_keys(source, path)) {
             cost += cost::table_lock(read * part, source.stats.pseudo);
         }
         if cost > bound {
@@ -513,6 +513,20 @@ fn locks_prefix_needlessly(source: &DataSource, path: &Path, paths: &[Path]) -> 
     };
     paths.iter().any(is_part)
         && !source.conditions.iter().any(|own| column_ids(own).contains(&next.unique_id))
+}
+
+/// Whether the ranges of the primary key only leave out some values, as for `id <> 5`, and no statistics show that
+/// they hold nearly all rows.
+fn only_excludes_keys(source: &DataSource, path: &Path) -> bool {
+    let Some((_, first)) = path.key.first() else { return false };
+    let excludes = |condition: &Expr| match as_call(condition) {
+        Some(("ne", _)) => true,
+        Some(("not", [list])) => list.as_call("in").is_some(),
+        _ => false,
+    };
+    source.stats.pseudo
+        && path.index.is_none()
+        && source.conditions.iter().filter(|own| column_ids(own).contains(&first.unique_id)).all(excludes)
 }
 
 /// Whether a whole key tells in which partition its row is.

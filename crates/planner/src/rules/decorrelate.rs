@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_expr::{AggregateFunction, ColumnRef, EvalContext, Expr};
 use tidewater_plan::JoinKind;
-use tidewater_types::{TypeFlags, deeper};
+use tidewater_types::{FieldType, TypeFlags, deeper};
 
-use super::outer_to_inner::is_null_with;
+use super::outer_to_inner::{is_null_with, rejects_nulls};
 use super::push_down_filter::factor_alternatives;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
@@ -111,9 +111,15 @@ fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, Plan
                     exprs.iter().all(|expr| is_null_with(expr, &inner_ids)) || join.kind == JoinKind::Inner;
                 // What an ON leaves unmatched is padded with NULL, not with what the projection makes of NULLs.
                 let always_matches = child.gives_one_row() && join.conditions.is_empty();
+                let mut guarded = None;
                 if !padded_right && !always_matches {
-                    join.right = Logical::Projection { child, exprs: original, schema };
-                    break;
+                    if reads_outer {
+                        guarded = null_unless_matched(&exprs, &schema, &join, &inner_ids, cx.eval)?;
+                    }
+                    if guarded.is_none() {
+                        join.right = Logical::Projection { child, exprs: original, schema };
+                        break;
+                    }
                 }
                 let by: BTreeMap<u64, Expr> =
                     schema.iter().map(|column| column.unique_id).zip(exprs.iter().cloned()).collect();
@@ -121,7 +127,7 @@ fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, Plan
                 if join.kind == JoinKind::LeftOuter && !always_matches {
                     make_nullable(&mut schema);
                 }
-                above.push((exprs, schema));
+                above.push((guarded.unwrap_or(exprs), schema));
                 join.right = *child;
             }
             Logical::Sort { child, .. } if join.kind.is_semi() => join.right = *child,
@@ -176,6 +182,39 @@ fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, Plan
     }
     debug_assert!(visible.is_subset(&plan.column_ids()) || visible.is_empty());
     Ok(plan)
+}
+
+/// The expressions of an inner projection for use above its outer join: NULL in padded rows, which are told by an inner
+/// column that ON compares. `None` without such a column.
+fn null_unless_matched(
+    exprs: &[Expr],
+    schema: &[ColumnRef],
+    join: &Join,
+    inner_ids: &BTreeSet<u64>,
+    ctx: &EvalContext,
+) -> Result<Option<Vec<Expr>>, PlanError> {
+    let compared = exprs.iter().zip(schema).find_map(|(expr, shown)| {
+        let Expr::Column(column) = expr else { return None };
+        let ids = BTreeSet::from([shown.unique_id]);
+        let is_compared = join.conditions.iter().any(|condition| rejects_nulls(condition, &ids));
+        (is_compared && inner_ids.contains(&column.unique_id)).then(|| column.clone())
+    });
+    let Some(mut compared) = compared.filter(|_| exprs.iter().all(Expr::is_deterministic)) else {
+        return Ok(None);
+    };
+    make_nullable(std::slice::from_mut(&mut compared));
+    let is_padded = call("isnull", vec![Expr::Column(compared)], ctx)?;
+    let kind = |own: &FieldType| (own.code, own.is_string().then_some(own.collation), own.is_unsigned());
+    let mut guarded = exprs.to_vec();
+    for expr in guarded.iter_mut().filter(|expr| !is_null_with(expr, inner_ids)) {
+        let value = call("if", vec![is_padded.clone(), Expr::null(), expr.clone()], ctx)?;
+        // IF turns an ENUM into a text, for example.
+        if kind(&value.field_type()) != kind(&expr.field_type()) {
+            return Ok(None);
+        }
+        *expr = value;
+    }
+    Ok(Some(guarded))
 }
 
 /// Whether a subquery that is a value could fail on rows that belong to no outer row, and an index finds its own.

@@ -72,10 +72,24 @@ async fn a_join_without_statistics_uses_all_known_columns_of_a_key() {
     let database = open(Regions::One).await;
     let mut session = root(&database);
     rows(&mut session, SETUP).await;
-    let setup = "CREATE TABLE votes (site INT, id INT, post INT, v INT, PRIMARY KEY (site, id), KEY (site, post));
+    let setup =
+        "CREATE TABLE votes (site INT, id INT, post INT, v INT, PRIMARY KEY (site, id), KEY (site, post));
         INSERT INTO votes SELECT 1, id + 10, id, 0 FROM posts";
     rows(&mut session, setup).await;
-    let sql = "SELECT v.id, v.v FROM posts p JOIN votes v ON v.site = p.score AND v.post = p.parent WHERE p.id = 8";
+    let sql =
+        "SELECT v.id, v.v FROM posts p JOIN votes v ON v.site = p.score AND v.post = p.parent WHERE p.id = 8";
     assert_eq!(from_few_rows(&mut session, sql).await, ["14"]);
+    database.close().await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_lateral_table_that_only_shows_outer_columns_is_joined_by_its_key() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    rows(&mut session, SETUP).await;
+    let sql =
+        "SELECT s.own FROM posts p LEFT JOIN LATERAL (SELECT *, p.id AS own FROM tags) s ON s.post = p.parent
+        WHERE p.id = 8";
+    assert_eq!(from_few_rows(&mut session, sql).await, ["8"]);
     database.close().await;
 }

@@ -19,6 +19,7 @@ use tidewater_types::{Datum, FieldType, TypeCode, deeper};
 
 use crate::expr_tools::{as_call, column_ids, covered_by};
 use crate::logical::{DataSource, Join, Logical};
+use crate::rules::is_padding_test;
 
 pub(crate) use table::{FOUND_SHARE, restrictions, source_selectivity};
 
@@ -194,7 +195,8 @@ impl<'a> Estimator<'a> {
         match plan {
             Logical::DataSource(source) => self.source_rows(source),
             Logical::Selection { child, conditions } => {
-                self.rows(child) * self.conjunction_selectivity(conditions)
+                let shares = conditions.iter().map(|condition| self.selectivity_above(child, condition));
+                self.rows(child) * shares.product::<f64>()
             }
             Logical::Projection { child, .. } | Logical::Sort { child, .. } | Logical::Lock { child, .. } => {
                 self.rows(child)
@@ -253,11 +255,25 @@ impl<'a> Estimator<'a> {
             JoinKind::Inner | JoinKind::RightOuter => right * self.join_selectivity(join),
             JoinKind::LeftOuter => (right * self.join_selectivity(join)).max(1.0),
             JoinKind::Semi => self.matched_share(join, right).unwrap_or(DEFAULT_SELECTIVITY),
-            JoinKind::AntiSemi => self
-                .matched_share(join, right)
-                .map_or(DEFAULT_SELECTIVITY, |share| (1.0 - share).max(UNMATCHED_MIN)),
+            JoinKind::AntiSemi => self.unmatched_share(join, right),
             JoinKind::LeftOuterSemi | JoinKind::AntiLeftOuterSemi => 1.0,
         }
+    }
+
+    /// The share of a plan's rows that a condition keeps. Statistics do not count the NULLs that an outer join adds.
+    fn selectivity_above(&self, plan: &Logical, condition: &Expr) -> f64 {
+        match plan {
+            Logical::Join(join) if is_padding_test(condition, join) => {
+                let padded = self.rows(&join.left) * self.unmatched_share(join, self.rows(&join.right));
+                (padded / self.rows(plan).max(1.0)).min(1.0)
+            }
+            _ => self.selectivity(condition),
+        }
+    }
+
+    /// The share of left rows that match none of so many right rows.
+    fn unmatched_share(&self, join: &Join, right: f64) -> f64 {
+        self.matched_share(join, right).map_or(DEFAULT_SELECTIVITY, |share| (1.0 - share).max(UNMATCHED_MIN))
     }
 
     /// The share of left rows whose key is among those of so many right rows, if the keys' values were counted.

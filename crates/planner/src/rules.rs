@@ -42,6 +42,7 @@ use crate::logical::Logical;
 use crate::trace::{TraceStep, print};
 use crate::{PlanError, PlannerVars};
 
+pub(crate) use outer_to_anti::is_padding_test;
 pub(crate) use outer_to_inner::{is_strict, rejects_nulls};
 pub(crate) use push_down_aggregation::merging_parts;
 

@@ -72,7 +72,7 @@ fn visit(plan: &mut Logical, read: &BTreeSet<u64>, outer: &BTreeSet<u64>) {
 }
 
 /// `isnull(column)` of a column of the right side that only padding makes NULL.
-fn is_padding_test(condition: &Expr, join: &Join) -> bool {
+pub(crate) fn is_padding_test(condition: &Expr, join: &Join) -> bool {
     if join.kind != JoinKind::LeftOuter || join.apply || join.conditions.is_empty() {
         return false;
     }

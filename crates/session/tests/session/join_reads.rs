@@ -53,6 +53,8 @@ async fn a_page_is_read_in_the_order_of_a_key() {
     let queries = [
         "SELECT DISTINCT p.* FROM posts p JOIN tags t ON t.post = p.id ORDER BY p.id DESC LIMIT 3",
         "SELECT * FROM posts ORDER BY parent DESC, id DESC, score LIMIT 3",
+        "SELECT p.*, c.score FROM posts p LEFT JOIN posts c ON c.parent = p.id WHERE c.id IS NULL \
+         ORDER BY p.id DESC LIMIT 3",
     ];
     for sql in queries {
         assert_eq!(from_few_rows(&mut session, sql).await, ["2000", "1999", "1998"], "{sql}");

@@ -64,6 +64,7 @@ pub use aes::is_encryption_mode;
 pub(crate) use arithmetic::{LastDigit, divide};
 pub(crate) use checked_text::convert_pieces;
 pub use column_value::{build_column_value, to_column_value};
+pub(crate) use compare::is_read_as_literal;
 pub use compare::times_beside_dates;
 pub(crate) use json::check_key as check_json_key;
 pub use locale::locale_name;

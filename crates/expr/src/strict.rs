@@ -10,6 +10,7 @@ use crate::context::EvalContext;
 use crate::display::operator;
 use crate::error::ExprError;
 use crate::expr::Expr;
+use crate::functions::is_read_as_literal;
 use crate::registry::function;
 
 /// Functions whose number of arguments is part of MySQL's grammar.
@@ -76,6 +77,7 @@ fn check_date(date: &Expr, other: &Expr, ctx: &EvalContext) -> Result<(), ExprEr
     if let Expr::Literal { value: Datum::Bytes(text), .. } = other
         && let text = String::from_utf8_lossy(text)
         && !ctx.in_dml
+        && is_read_as_literal(other, date)
         && Time::parse(&text, 6, lenient(ctx)).is_err()
     {
         return Err(ExprError::refused(ErrorCode::WrongPartitionValue, &[&type_name, &text]));

@@ -12,7 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tidewater_observe::Counter;
-use tidewater_session::internal::counted;
+use tidewater_session::internal::{counted, shortcuts};
 use tidewater_session::password::NONCE_LEN;
 use tidewater_session::{Database, Session};
 use tidewater_types::{ErrorCode, SqlError};
@@ -273,7 +273,9 @@ impl Server {
     /// Must not be generic, or every connection's code is compiled in the calling crate, which is not optimized.
     fn spawn_boxed(&self, transport: Box<dyn Transport>, peer: Peer, presence: Presence) {
         let shared = self.shared.clone();
-        self.tasks.spawn(async move { counted(pin!(serve(shared, transport, peer, presence))).await });
+        let shortcuts = shortcuts(&shared.db);
+        self.tasks
+            .spawn(async move { counted(shortcuts, pin!(serve(shared, transport, peer, presence))).await });
     }
 
     async fn drain(self) {

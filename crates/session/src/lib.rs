@@ -108,6 +108,11 @@ pub mod internal {
     pub use crate::session::buffers::{command_spool, reserve_command, session_memory};
     pub use crate::session::{abandon_load, settle_cursor};
 
+    /// Returns the shortcuts that a database uses.
+    pub fn shortcuts(database: &crate::Database) -> tidewater_types::internal::Shortcuts {
+        database.shortcuts
+    }
+
     /// Returns the functions that the extensions of a database have added.
     pub fn extension_functions(
         database: &crate::Database,

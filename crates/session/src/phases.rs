@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
 use parking_lot::Mutex;
+use tidewater_types::internal::{Shortcut, Shortcuts};
 
 thread_local! {
     /// Each waiting connection holds a clone, so that any thread can take it out of the count.
@@ -24,8 +25,11 @@ thread_local! {
 }
 
 /// Runs a connection, and counts it while it waits for its turn. It must be the whole of a spawned task, whose waker
-/// never changes.
-pub async fn counted(mut connection: Pin<&mut impl Future<Output = ()>>) {
+/// never changes. No phase ends for a connection that is not counted.
+pub async fn counted(shortcuts: Shortcuts, mut connection: Pin<&mut impl Future<Output = ()>>) {
+    if !shortcuts.has(Shortcut::Phases) {
+        return connection.await;
+    }
     let task = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
     let registration = Registration(Arc::new(CountingWaker { task, state: Mutex::new(State::Idle) }));
     let waker = Waker::from(registration.0.clone());
@@ -100,8 +104,8 @@ mod tests {
         end_phase().now_or_never().is_some()
     }
 
-    #[tokio::test]
-    async fn ready_commands_run_before_the_first_response() {
+    /// What three connections do when their commands arrive together.
+    async fn events(shortcuts: Shortcuts) -> Vec<&'static str> {
         let (events, seen) = mpsc::channel();
         let commands = Arc::new(tokio::sync::Barrier::new(3));
         let connections = [(); 3].map(|()| {
@@ -112,11 +116,17 @@ mod tests {
                 end_phase().await;
                 events.send("send").unwrap();
             };
-            tokio::spawn(async { counted(pin!(connection)).await })
+            tokio::spawn(async move { counted(shortcuts, pin!(connection)).await })
         });
         futures::future::try_join_all(connections).await.unwrap();
-        assert_eq!(Vec::from_iter(seen.try_iter()), ["run", "run", "run", "send", "send", "send"]);
         assert!(is_alone());
+        Vec::from_iter(seen.try_iter())
+    }
+
+    #[tokio::test]
+    async fn ready_commands_run_before_the_first_response() {
+        assert_eq!(events(Shortcuts::ALL).await, ["run", "run", "run", "send", "send", "send"]);
+        assert_eq!(events(Shortcuts::ALL.without(Shortcut::Phases)).await, ["run", "send"].repeat(3));
     }
 
     #[test]
@@ -126,7 +136,7 @@ mod tests {
             *waker.lock() = Some(cx.waker().clone());
             Poll::Pending
         }));
-        let mut task = Box::pin(counted(connection));
+        let mut task = Box::pin(counted(Shortcuts::ALL, connection));
         assert!(task.as_mut().now_or_never().is_none() && is_alone());
         let waker = waker.lock().take().unwrap();
         waker.wake_by_ref();

@@ -124,6 +124,13 @@ pub(super) fn varies(side: &Expr) -> bool {
     !side.is_constant() || side.is_correlated()
 }
 
+/// Whether a constant is read as a value of the other operand's type when the comparison is built. Beside another
+/// constant, the value of a variable or a parameter is not, because a cached plan would not know it. Only literals are
+/// NOT NULL.
+pub(crate) fn is_read_as_literal(constant: &Expr, other: &Expr) -> bool {
+    constant.field_type_ref().is_not_null() || varies(other)
+}
+
 fn infer(i: &mut Inference<'_>, op: Op) -> Result<FieldType, ExprError> {
     if [0, 1].into_iter().any(|index| is_number(i.arg(index))) {
         i.hex_as_numbers();
@@ -528,7 +535,7 @@ fn interval(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 
 /// A YEAR is compared with the year that it would store for a constant of two digits.
 fn widen_year(i: &mut Inference<'_>, column: usize, constant: usize) {
-    if i.arg(column).code != tidewater_types::TypeCode::Year {
+    if i.arg(column).code != TypeCode::Year || !is_read_as_literal(&i.args[constant], &i.args[column]) {
         return;
     }
     let short = match i.args[constant] {

@@ -8,6 +8,7 @@ use std::task::Poll;
 use futures::FutureExt;
 use tidewater_session::Session;
 use tidewater_session::internal::counted;
+use tidewater_types::internal::Shortcuts;
 
 use crate::harness::{Regions, open, root, run};
 use crate::metadata_locks::ok;
@@ -31,7 +32,7 @@ async fn suspensions_beside_another(session: &mut Session, sql: &str) -> usize {
         sender.send(cx.waker().clone()).unwrap();
         Poll::Pending
     }));
-    let mut other = pin!(counted(other));
+    let mut other = pin!(counted(Shortcuts::ALL, other));
     assert!(other.as_mut().now_or_never().is_none());
     wakers.recv().unwrap().wake();
     suspensions(session, sql).await

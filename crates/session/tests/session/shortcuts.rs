@@ -24,8 +24,10 @@ use crate::nodes::{must, values};
 
 /// `kv` tests the switches of engines. Key lookups differ only in their allocations, which the server's tests count.
 /// Values come with locks only while another shortcut is off. Local calls and own followers need a cluster node,
-/// appends a Raft group, and confirming prewrites two regions. `read_ahead` counts round trips.
-const TESTED_ELSEWHERE: [Shortcut; 13] = [
+/// appends a Raft group, and confirming prewrites two regions. `read_ahead` counts round trips. Phases need
+/// several connections.
+const TESTED_ELSEWHERE: [Shortcut; 14] = [
+    Shortcut::Phases,
     Shortcut::ReadAhead,
     Shortcut::OwnFollower,
     Shortcut::LocalCalls,

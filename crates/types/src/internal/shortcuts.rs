@@ -100,6 +100,8 @@ shortcuts! {
     ReadAhead "read-ahead",
     /// An index scan under a limit reads uncommitted and temporary rows in index order, and only as many as it needs.
     OwnRowsByIndex "own-rows-by-index",
+    /// The ready connections of a thread take turns after each phase of a command.
+    Phases "phases",
 }
 
 /// The shortcuts that a node uses. The default is all of them.

@@ -227,6 +227,7 @@ pub(crate) fn gives_same_values(a: &Expr, b: &Expr) -> bool {
             a.function.name == b.function.name
                 && a.args.len() == b.args.len()
                 && (own == other || are_similar_texts(own, other) || is_unhex)
+                && (own.charset() == other.charset() || !converts_text(a))
                 && (a.collation == b.collation || ignores_collation(a))
                 && deeper(|| a.args.iter().zip(&b.args).all(|(a, b)| gives_same_values(a, b)))
         }
@@ -237,6 +238,12 @@ pub(crate) fn gives_same_values(a: &Expr, b: &Expr) -> bool {
 fn are_similar_texts(a: &FieldType, b: &FieldType) -> bool {
     let is_utf8 = |own: &FieldType| own.is_text() && own.charset().is_utf8();
     is_utf8(a) && is_utf8(b) && (a.code, a.length) == (b.code, b.length)
+}
+
+/// Whether a call is a cast of text or JSON, which replaces the characters that its character set lacks.
+fn converts_text(call: &FunctionCall) -> bool {
+    let has_characters = |own: &FieldType| own.has_charset() || own.code == TypeCode::Json;
+    call.function.name == "cast" && call.args.iter().any(|arg| has_characters(arg.field_type_ref()))
 }
 
 fn ignores_collation(call: &FunctionCall) -> bool {

@@ -38,7 +38,7 @@ const EXPRESSIONS: &[&str] = &[
     "1 / 3 + #",
     "# < #",
     "# = '2024-11-03 01:30:00'",
-    "# IN (#, 7, 'a')",
+    "# IN (7, 'a')",
     "CONCAT(#, i)",
     "SUBSTRING(#, i, 3)",
     "COALESCE(NULLIF(#, #), #)",

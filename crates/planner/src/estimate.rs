@@ -271,7 +271,7 @@ impl<'a> Estimator<'a> {
         }
     }
 
-    /// The share of left rows that match none of so many right rows.
+    /// The fraction of left rows without a match, if the right input has `right` rows.
     fn unmatched_share(&self, join: &Join, right: f64) -> f64 {
         self.matched_share(join, right).map_or(DEFAULT_SELECTIVITY, |share| (1.0 - share).max(UNMATCHED_MIN))
     }

@@ -15,8 +15,8 @@ pub const PSEUDO_BETWEEN_RATE: f64 = 40.0;
 /// A condition nobody can estimate keeps this share of the rows.
 pub const DEFAULT_SELECTIVITY: f64 = 0.8;
 
-/// Without statistics: one row in so many has NULL, or a given value of a type with few values. Most rows may have it,
-/// but the value that a queue asks for is rare, and its index must remain cheaper than a scan of the table.
+/// The inverse of the default selectivity of `IS NULL`, and of an equality on a type with few values. A lower rate
+/// would make a table scan cheaper than the index of a job queue, whose requested value is rare.
 const PSEUDO_FREQUENT_RATE: f64 = 100.0;
 
 /// Of more ranges than this, so many stand for all.

@@ -37,16 +37,25 @@ impl Tokenizer {
 
     /// All words of a text in order, also those that no index holds.
     pub fn words(self, text: &str) -> Vec<&str> {
-        let runs = text.split(|letter| !is_in_word(letter)).filter(|run| !run.is_empty());
-        match self {
-            Self::Words => runs.collect(),
-            Self::Ngram => runs
-                .flat_map(|run| {
-                    let pairs = run.char_indices().zip(run.char_indices().skip(1));
-                    pairs.map(|((start, _), (at, second))| &run[start..at + second.len_utf8()])
-                })
-                .collect(),
-        }
+        self.each_word(text).collect()
+    }
+
+    fn each_word(self, text: &str) -> impl Iterator<Item = &str> {
+        let (mut runs, mut rest) =
+            (text.split(|letter| !is_in_word(letter)).filter(|run| !run.is_empty()), "");
+        std::iter::from_fn(move || {
+            if self == Self::Words {
+                return runs.next();
+            }
+            loop {
+                if let Some((at, second)) = rest.char_indices().nth(1) {
+                    let pair = &rest[..at + second.len_utf8()];
+                    rest = &rest[at..];
+                    return Some(pair);
+                }
+                rest = runs.next()?;
+            }
+        })
     }
 
     /// Whether indexes hold a word.
@@ -76,6 +85,10 @@ impl WordParser {
         self.tokenizer.words(text)
     }
 
+    fn each_word(self, text: &str) -> impl Iterator<Item = &str> {
+        self.tokenizer.each_word(text)
+    }
+
     /// Whether the index contains this word.
     pub fn is_indexed(self, word: &str) -> bool {
         self.tokenizer.is_indexed(word) || (self.keeps_stopwords && is_stopword(word))
@@ -87,5 +100,5 @@ fn is_stopword(word: &str) -> bool {
 }
 
 fn is_in_word(letter: char) -> bool {
-    letter.is_alphanumeric() || letter == '_' || is_combining_mark(letter)
+    letter.is_alphanumeric() || letter == '_' || (!letter.is_ascii() && is_combining_mark(letter))
 }

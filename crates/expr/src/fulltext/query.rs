@@ -1,9 +1,13 @@
 //! The text behind AGAINST.
 
-use std::collections::BTreeMap;
+mod document;
 
+use std::collections::{BTreeMap, HashMap};
+
+use foldhash::fast::FixedState;
 use tidewater_types::{Collation, Datum, ErrorCode};
 
+use self::document::Document;
 use super::{WordParser, is_in_word};
 use crate::error::ExprError;
 use crate::expr::Expr;
@@ -18,6 +22,10 @@ pub struct Search {
     tokenizer: WordParser,
     collation: Collation,
     terms: Vec<Term>,
+    /// The terms that are whole words, by their sort keys.
+    whole_words: HashMap<Vec<u8>, usize, FixedState>,
+    /// The other terms.
+    prefixes: Vec<usize>,
     clauses: Vec<Clause>,
 }
 
@@ -50,12 +58,6 @@ enum Pattern {
     Group(Vec<Clause>),
 }
 
-/// A row's words as sort keys, with an empty one between columns, and the positions of each term among them.
-struct Document {
-    keys: Vec<Vec<u8>>,
-    positions: Vec<Vec<usize>>,
-}
-
 fn refused(what: &str) -> ExprError {
     ExprError::refused(ErrorCode::NotSupportedYet, &[&what])
 }
@@ -74,6 +76,8 @@ impl Search {
             tokenizer,
             collation: args[3].field_type_ref().collation,
             terms: Vec::new(),
+            whole_words: HashMap::default(),
+            prefixes: Vec::new(),
             clauses: Vec::new(),
         };
         search.clauses =
@@ -91,16 +95,23 @@ impl Search {
         cover(&self.clauses).into_iter().map(|term| &self.terms[term]).collect()
     }
 
+    /// Whether a row with these texts matches.
+    pub(crate) fn matches(&self, texts: &[Datum]) -> bool {
+        let is_sufficient = |clause: &Clause| match &clause.pattern {
+            _ if clause.operator != ' ' && (clause.operator != '+' || self.clauses.len() > 1) => false,
+            Pattern::Term(_) => true,
+            Pattern::Phrase { keys, within, .. } => keys.len() == 1 && within.is_none(),
+            Pattern::Group(_) => false,
+        };
+        match self.clauses.iter().all(is_sufficient) {
+            true => document::has_any_term(self, texts),
+            false => self.rank(texts, &[]).is_some(),
+        }
+    }
+
     /// The rank of a row with these texts, if it matches. `weights` are those of the terms; missing ones are 0.
     pub(crate) fn rank(&self, texts: &[Datum], weights: &[f64]) -> Option<f32> {
-        let document = self.read(texts);
-        let mut counted = Vec::new();
-        let bonus = document.group(&self.clauses, &mut counted)?;
-        counted.sort_unstable();
-        counted.dedup();
-        let weigh =
-            |term: usize| (document.positions[term].len() as f64 * weights.get(term).unwrap_or(&0.0)) as f32;
-        Some(counted.into_iter().map(weigh).fold(bonus.clamp(-1.0, 1.0), |sum, part| sum + part))
+        Document::read(self, texts).rank(&self.clauses, weights)
     }
 
     /// The number of occurrences of each indexed word in these texts, by its sort key.
@@ -117,31 +128,6 @@ impl Search {
         counts
     }
 
-    fn read(&self, texts: &[Datum]) -> Document {
-        let mut document = Document { keys: Vec::new(), positions: vec![Vec::new(); self.terms.len()] };
-        for text in texts {
-            let Datum::Bytes(text) = text else { continue };
-            for word in self.tokenizer.words(&String::from_utf8_lossy(text)) {
-                let key = self.key(word);
-                for (term, positions) in self.terms.iter().zip(&mut document.positions) {
-                    let cut =
-                        term.is_prefix.then(|| word.char_indices().nth(term.word.chars().count())).flatten();
-                    // A collation may expand a character, as it does `ß` to `ss`.
-                    let is_expanded = term.is_prefix && key.starts_with(&term.key);
-                    if (is_expanded
-                        || cut.map_or(key == term.key, |(end, _)| self.key(&word[..end]) == term.key))
-                        && self.tokenizer.is_indexed(word)
-                    {
-                        positions.push(document.keys.len());
-                    }
-                }
-                document.keys.push(key);
-            }
-            document.keys.push(Vec::new());
-        }
-        document
-    }
-
     fn key(&self, word: &str) -> Vec<u8> {
         let mut key = Vec::with_capacity(2 * word.len());
         self.collation.write_sort_key(word.as_bytes(), &mut key);
@@ -156,6 +142,11 @@ impl Search {
         }
         if self.terms.len() == TERMS_MAX {
             return Err(refused(&format!("searches for more than {TERMS_MAX} words")));
+        }
+        if is_prefix {
+            self.prefixes.push(self.terms.len());
+        } else {
+            self.whole_words.insert(key.clone(), self.terms.len());
         }
         self.terms.push(Term { word: word.to_owned(), is_prefix, key });
         Ok(self.terms.len() - 1)
@@ -261,48 +252,4 @@ fn cover(clauses: &[Clause]) -> Vec<usize> {
     required.unwrap_or_else(|| {
         clauses.iter().filter(|clause| !matches!(clause.operator, '-' | '~')).flat_map(of).collect()
     })
-}
-
-impl Document {
-    /// What the operators add to the rank, if the clauses match. The terms that were found go to `counted`.
-    fn group(&self, clauses: &[Clause], counted: &mut Vec<usize>) -> Option<f32> {
-        let (mut found, mut bonus, mut matches) = (Vec::new(), 0.0, false);
-        for Clause { operator, pattern } in clauses {
-            match (operator, self.pattern(pattern, &mut found)) {
-                ('+', None) | ('-', Some(_)) => return None,
-                (_, None) => continue,
-                ('>', Some(inner)) => bonus += inner + 1.0,
-                ('<' | '~', Some(inner)) => bonus += inner - 1.0,
-                (_, Some(inner)) => bonus += inner,
-            }
-            matches |= *operator != '~';
-        }
-        matches.then(|| {
-            counted.append(&mut found);
-            bonus
-        })
-    }
-
-    fn pattern(&self, pattern: &Pattern, counted: &mut Vec<usize>) -> Option<f32> {
-        let (terms, is_found) = match pattern {
-            Pattern::Group(inner) => return self.group(inner, counted),
-            Pattern::Term(term) => (std::slice::from_ref(term), !self.positions[*term].is_empty()),
-            Pattern::Phrase { keys, terms, within: None } => {
-                (&terms[..], self.positions[terms[0]].iter().any(|at| self.keys[*at..].starts_with(keys)))
-            }
-            Pattern::Phrase { terms, within: Some(words), .. } => (&terms[..], self.are_near(terms, *words)),
-        };
-        is_found.then(|| {
-            counted.extend(terms);
-            0.0
-        })
-    }
-
-    fn are_near(&self, terms: &[usize], words: usize) -> bool {
-        let lists = || terms.iter().map(|term| &self.positions[*term]);
-        lists().flatten().any(|start| {
-            lists()
-                .all(|own| own.get(own.partition_point(|at| at < start)).is_some_and(|at| at - start < words))
-        })
-    }
 }

@@ -26,7 +26,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
 
 fn matches(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let search = call.call.prepared.get_or_make(|| Search::of_arguments(&call.call.args))?;
-    Ok(Datum::Int(search.rank(&args[3..], &[]).is_some().into()))
+    Ok(Datum::Int(search.matches(&args[3..]).into()))
 }
 
 /// Behind the columns come the number of the table's rows, and for each term that of the rows which have it.

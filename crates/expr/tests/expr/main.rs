@@ -3,6 +3,7 @@
 mod aggregates;
 mod cases;
 mod dependencies;
+mod fulltext;
 mod long_columns;
 mod notation;
 mod properties;

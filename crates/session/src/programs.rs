@@ -33,7 +33,7 @@ use std::vec::IntoIter;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tidewater_catalog::{ProgramInfo, TableInfo};
+use tidewater_catalog::{ProgramInfo, ProgramKind, TableInfo};
 use tidewater_codec::TableId;
 use tidewater_executor::internal::Shelf;
 use tidewater_parser::ParserOptions;
@@ -147,6 +147,14 @@ impl Programs {
 
     pub(crate) fn depth(&self) -> u32 {
         self.stack.len() as u32
+    }
+
+    /// The depth of the innermost function or trigger, or 0 outside them.
+    pub(crate) fn savepoint_level(&self) -> u32 {
+        let is_hosted = |frame: &frame::Frame| {
+            matches!(frame.program.info.kind, ProgramKind::Function | ProgramKind::Trigger)
+        };
+        self.stack.iter().rposition(is_hosted).map_or(0, |position| position as u32 + 1)
     }
 
     pub(crate) fn is_running(&self) -> bool {

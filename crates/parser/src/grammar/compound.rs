@@ -445,9 +445,6 @@ impl Statement {
             }
             Self::Flush(_) => refuse(ErrorCode::StmtNotAllowedInSfOrTrg, &[&"FLUSH"]),
             Self::SetPassword(_) => refuse(ErrorCode::SpCantSetAutocommit, &[]),
-            Self::Savepoint(_) | Self::RollbackToSavepoint(_) | Self::ReleaseSavepoint(_) => {
-                refuse(ErrorCode::StmtNotAllowedInSfOrTrg, &[&"SAVEPOINT"])
-            }
             _ if self.commits_implicitly() || matches!(self, Self::Commit(_) | Self::Rollback(_)) => {
                 refuse(ErrorCode::CommitNotAllowedInSfOrTrg, &[])
             }

@@ -87,6 +87,7 @@ pub(super) async fn run_hosted(
     state.programs.used.extend(used);
     let mut finished = run_program(session, invocation).await;
     let state = session.program_state();
+    state.transaction.release_savepoints_above(state.programs.depth());
     state.env.statement.hinted.restore(&mut state.env.vars);
     // Cascades of foreign keys reach tables that no statement names.
     if let Some((table, _)) =

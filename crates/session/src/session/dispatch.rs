@@ -91,12 +91,16 @@ impl Session {
                 on_heap(|| transactions::run_rollback(self, *completion)).await
             }
             Statement::Savepoint(name) => {
-                on_heap(|| transactions::run_savepoint(env, transaction, name)).await
+                let level = self.programs.savepoint_level();
+                on_heap(|| transactions::run_savepoint(env, transaction, level, name)).await
             }
             Statement::RollbackToSavepoint(name) => {
-                on_heap(|| transactions::run_rollback_to(env, transaction, name)).await
+                let level = self.programs.savepoint_level();
+                on_heap(|| transactions::run_rollback_to(env, transaction, level, name)).await
             }
-            Statement::ReleaseSavepoint(name) => transactions::run_release(env, transaction, name),
+            Statement::ReleaseSavepoint(name) => {
+                transactions::run_release(env, transaction, self.programs.savepoint_level(), name)
+            }
             Statement::LockTables(lock) => on_heap(|| table_locks::lock_tables(self, lock)).await,
             Statement::UnlockTables => on_heap(|| transaction.unlock_tables(env)).await,
             Statement::Prepare(prepare) => {

@@ -82,10 +82,11 @@ async fn complete(
 pub(crate) async fn run_savepoint(
     env: &Environment,
     transaction: &mut TransactionState,
+    level: u32,
     name: &str,
 ) -> Result<OkResult, SqlError> {
-    if transaction.is_active(env) || !env.vars.hot.autocommit {
-        transaction.open(env).await?.set_savepoint(name);
+    if level > 0 || transaction.is_active(env) || !env.vars.hot.autocommit {
+        transaction.open(env).await?.set_savepoint(level, name);
     }
     Ok(env.ok())
 }
@@ -93,20 +94,23 @@ pub(crate) async fn run_savepoint(
 pub(crate) async fn run_rollback_to(
     env: &Environment,
     transaction: &mut TransactionState,
+    level: u32,
     name: &str,
 ) -> Result<OkResult, SqlError> {
     transaction.require_usable()?;
-    if transaction.rollback_to_savepoint(env, name).await? { Ok(env.ok()) } else { Err(no_savepoint(name)) }
+    let is_found = transaction.rollback_to_savepoint(env, level, name).await?;
+    if is_found { Ok(env.ok()) } else { Err(no_savepoint(name)) }
 }
 
 pub(crate) fn run_release(
     env: &Environment,
     transaction: &mut TransactionState,
+    level: u32,
     name: &str,
 ) -> Result<OkResult, SqlError> {
     transaction.require_usable()?;
     let open = transaction.current.as_deref_mut().ok_or_else(|| no_savepoint(name))?;
-    if open.release_savepoint(name) { Ok(env.ok()) } else { Err(no_savepoint(name)) }
+    if open.release_savepoint(level, name) { Ok(env.ok()) } else { Err(no_savepoint(name)) }
 }
 
 fn no_savepoint(name: &str) -> SqlError {

@@ -177,7 +177,9 @@ pub fn to_f64(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<f64,
         Datum::Bytes(v) => {
             let read = number::parse_f64(v);
             // Unlike other numeric types, DOUBLE accepts a blank string as zero.
-            if (read.truncated && !v.trim_ascii().is_empty()) || read.overflow {
+            let is_faulty = (read.truncated && !v.trim_ascii().is_empty()) || read.overflow;
+            // MySQL does not check a TEXT or BLOB value.
+            if is_faulty && !from.is_blob() {
                 ctx.truncated("DOUBLE", v)?;
             }
             read.value

@@ -44,6 +44,8 @@ const GLOBAL_VARIABLES: &[u8] = b"GlobalVariables";
 const CANCELLATIONS: &[u8] = b"DDLCancellations";
 /// Jobs whose long work waits.
 const PAUSES: &[u8] = b"TidewaterDDLPauses";
+/// Jobs that undo or complete a statement, and therefore cannot be cancelled.
+const PROTECTED_JOBS: &[u8] = b"TidewaterDDLProtectedJobs";
 /// Records of SQL nodes, by id.
 const NODES: &[u8] = b"SqlNodes";
 /// Under the empty field: the number that was given to a node last.
@@ -389,6 +391,7 @@ impl<'t> Meta<'t> {
         self.txn.delete(job_key(QUEUE, job.id))?;
         self.txn.delete(job_key(CANCELLATIONS, job.id))?;
         self.txn.delete(job_key(PAUSES, job.id))?;
+        self.txn.delete(job_key(PROTECTED_JOBS, job.id))?;
         self.signal(Topic::News);
         self.signal(Topic::Finished);
         self.put_json(job_key(HISTORY, job.id), job)
@@ -414,6 +417,15 @@ impl<'t> Meta<'t> {
     /// Whether the end of a job's long work was asked for.
     pub async fn is_cancelled(&mut self, id: i64) -> Result<bool, DdlError> {
         Ok(self.txn.get(&job_key(CANCELLATIONS, id)).await?.is_some())
+    }
+
+    /// Marks a new job as one that cannot be cancelled.
+    pub(crate) fn protect_job(&mut self, id: i64) -> Result<(), DdlError> {
+        Ok(self.txn.put(job_key(PROTECTED_JOBS, id), b"1".to_vec())?)
+    }
+
+    pub(crate) async fn is_protected(&mut self, id: i64) -> Result<bool, DdlError> {
+        Ok(self.txn.get(&job_key(PROTECTED_JOBS, id)).await?.is_some())
     }
 
     /// Lets a job's long work wait, or go on.

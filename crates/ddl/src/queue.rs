@@ -63,12 +63,17 @@ impl Ddl {
     }
 
     /// Cancels a job of any node when it next waits for a lock or starts a batch of rows, and rolls it back. A job that
-    /// can no longer be rolled back finishes; the client that waits for it learns which it was.
+    /// can no longer be rolled back finishes; the client that waits for it learns which it was. Fails for a job that
+    /// was submitted with [`JobOptions::is_undo`].
     pub async fn cancel(&self, id: i64) -> Result<(), DdlError> {
         let is_queued =
             || self.with_meta(move |meta| Box::pin(async move { Ok(meta.job(id).await?.is_some()) }));
         if !is_queued().await? {
             return Err(job_not_found(id));
+        }
+        if self.with_meta(move |meta| Box::pin(meta.is_protected(id))).await? {
+            let message = format!("DDL job {id} undoes or completes a statement and cannot be cancelled");
+            return Err(reject(ErrorCode::CannotCancelDdlJob, message));
         }
         if self.is_owner() {
             self.flag_cancelled(id);
@@ -175,7 +180,7 @@ impl Ddl {
     }
 
     fn enqueue<'a>(&'a self, job: &'a Job, options: &JobOptions<'a>) -> BoxFuture<'a, Result<(), DdlError>> {
-        let JobOptions { planned, is_staged, later_tables, .. } = *options;
+        let JobOptions { planned, is_undo, is_staged, later_tables, .. } = *options;
         let (database_clone, precondition) = (options.database_clone.clone(), options.precondition.clone());
         Box::pin(async move {
             let id = job.id;
@@ -199,6 +204,9 @@ impl Ddl {
                         let table = crate::staged_tables::published_by(&job);
                         meta.confirm_staged_table(table).await?;
                         staging.confirm(table);
+                    }
+                    if is_undo {
+                        meta.protect_job(job.id)?;
                     }
                     meta.queue_job(&job, plan)
                 })

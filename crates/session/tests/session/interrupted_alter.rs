@@ -51,7 +51,7 @@ fn statement(choices: &mut Choices) -> String {
 #[derive(Debug, Clone, Copy)]
 enum Stop {
     Kill,
-    /// Cancels every job of the statement from then on, including one that undoes it.
+    /// Tries to cancel every job of the statement from then on, including one that undoes it.
     CancelJobs,
 }
 

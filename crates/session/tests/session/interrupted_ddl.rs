@@ -475,6 +475,26 @@ fn a_kill_after_a_rebuild_reports_that_changes_remain() {
 }
 
 #[test]
+fn a_job_that_completes_a_rebuild_cannot_be_cancelled() {
+    const ALTER: &str =
+        "ALTER TABLE t MODIFY id INT AUTO_INCREMENT, ADD FOREIGN KEY (v) REFERENCES other (id)";
+    on_each_topology(async |a, b| {
+        let (mut holder, mut admin, mut session) = (root(b), root(b), root(a));
+        ok(&mut holder, "BEGIN; SELECT * FROM other").await;
+        ok(&mut session, "SET foreign_key_checks = 0").await;
+        let alter = tokio::spawn(async move { code(&mut session, ALTER).await });
+        sleep(Duration::from_secs(10)).await;
+        let job: String = values(&mut admin, "ADMIN SHOW DDL JOBS 0").await.split(' ').take(1).collect();
+        let answer = values(&mut admin, &format!("ADMIN CANCEL DDL JOBS {job}")).await;
+        assert!(answer.ends_with("cannot be cancelled"), "{answer}");
+        sleep(Duration::from_secs(2)).await;
+        ok(&mut holder, "COMMIT").await;
+        assert_eq!(alter.await.unwrap(), 0);
+        assert!(values(&mut holder, "SHOW CREATE TABLE t").await.contains("FOREIGN KEY"));
+    });
+}
+
+#[test]
 fn a_late_failure_reports_whether_changes_remain() {
     for (clauses, expected, changes_remain) in [
         ("DROP v, RENAME TO u", 1050, true),

@@ -71,6 +71,17 @@ impl Planner<'_> {
         table.refresh_key_flags();
         table.row_ids_repeat = false;
         table.caching = old.caching;
+        // A copy continues after a restart, but the later jobs of its statement are then never submitted.
+        for change in self.steps.iter().filter_map(Planned::change) {
+            match change {
+                JobKind::AlterTableComment { comment } => table.comment.clone_from(comment),
+                JobKind::AlterTableCharset { charset, collation, .. } => {
+                    table.charset.clone_from(charset);
+                    table.collation.clone_from(collation);
+                }
+                _ => {}
+            }
+        }
         if !self.keeps_index_order {
             table.indices.sort_by_key(|index| !index.primary);
             order_unique_keys(&mut table);
@@ -115,13 +126,8 @@ pub fn plan_copy(
     planner.rebuild();
     let mut table = planner.rebuilt(table)?;
     for change in planner.steps.iter().filter_map(Planned::change) {
-        match change.clone() {
-            JobKind::RebaseAutoIncrement { next } => table.auto_inc_id = next.cast_signed(),
-            JobKind::AlterTableComment { comment } => table.comment = comment,
-            JobKind::AlterTableCharset { charset, collation, .. } => {
-                (table.charset, table.collation) = (charset, collation)
-            }
-            _ => {}
+        if let JobKind::RebaseAutoIncrement { next } = change {
+            table.auto_inc_id = next.cast_signed();
         }
     }
     let notes = planner.steps.into_iter().filter_map(|step| match step {

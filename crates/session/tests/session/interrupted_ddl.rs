@@ -178,6 +178,27 @@ fn a_foreign_key_whose_node_was_lost_remains_only_if_the_rows_satisfy_it() {
 }
 
 #[test]
+fn a_copy_whose_node_was_lost_has_the_new_table_options() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let (owner, other) = (cluster.sql(0).await, cluster.sql(1).await);
+        let mut session = owner.session();
+        ok(&mut session, "CREATE TABLE t (s VARCHAR(9), x TEXT, PRIMARY KEY (s) CLUSTERED) CHARSET latin1")
+            .await;
+        ok(&mut session, "BEGIN; INSERT INTO t VALUES ('a', 'b')").await;
+        let alter =
+            other.spawn("ALTER TABLE t CONVERT TO CHARSET utf8mb4 COLLATE utf8mb4_general_ci, COMMENT 'new'");
+        sleep(Duration::from_secs(1)).await;
+        other.database.close().await;
+        alter.await.unwrap().unwrap_err();
+        ok(&mut session, "COMMIT").await;
+        sleep(Duration::from_secs(15)).await;
+        let definition = values(&mut session, "SHOW CREATE TABLE t").await;
+        assert!(!definition.contains("latin1") && definition.contains("COMMENT='new'"), "{definition}");
+    });
+}
+
+#[test]
 fn a_table_that_was_dropped_while_a_key_was_replaced_can_be_recovered() {
     simulate(1, async {
         let cluster = Cluster::new(1, calm()).await;

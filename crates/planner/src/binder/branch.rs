@@ -3,7 +3,7 @@
 //! A subquery is joined to every row, but must not fail for a row that does not take its branch. The condition of the
 //! branch, its *guard*, therefore becomes a column of the outer rows. Where it is false, the *hazards*, operations
 //! that could reject the outer values, give NULL and pass no rows on. Equalities stay, so that the subquery can still
-//! become a join.
+//! become a join. A subquery that runs for each row does not call its stored functions there either.
 
 use std::collections::BTreeSet;
 
@@ -30,6 +30,7 @@ impl Binder<'_> {
     ) -> Result<(), PlanError> {
         let Some(call) = as_branching_call(expr) else { return Ok(()) };
         let name = call.function.name;
+        let is_connective = matches!(name, "and" | "or");
         for (position, arg) in call.args.iter().enumerate().take(GUARDED_ARGUMENTS_MAX).skip(1) {
             let mut results = column_ids(arg).split_off(&first_column);
             while let Some(result) = results.pop_last() {
@@ -38,10 +39,10 @@ impl Binder<'_> {
                 let outer = join.left.column_ids();
                 let has_inner_hazard = has_hazard_within(&join.right, &outer);
                 // In a condition, this alone would turn many uncorrelated subqueries into applies.
-                let counts_rows =
-                    (has_inner_hazard || !matches!(name, "and" | "or")) && may_have_several_rows(join);
+                let counts_rows = (has_inner_hazard || !is_connective) && may_have_several_rows(join);
                 let may_fail = has_inner_hazard || compared(join).any(|value| has_hazard(value, &outer));
-                if counts_rows || may_fail || self.guard_of(join).is_some() {
+                let has_effects = !is_connective && join.apply && has_calls(&join.right);
+                if counts_rows || may_fail || has_effects || self.guard_of(join).is_some() {
                     let guard = self.guard(name, &call.args[..position])?;
                     self.guard_subquery(join, guard, counts_rows)?;
                 }
@@ -90,6 +91,10 @@ impl Binder<'_> {
             compared(join).try_for_each(|value| self.mask(value, &beside, &outer))?;
             let within = self.correlated(&column);
             self.guard_plan(&mut join.right, &within, &outer)?;
+            // A subquery that runs once would run for each row if its calls read the guard.
+            if join.apply || counts_rows {
+                self.guard_calls_within(&mut join.right, &within)?;
+            }
             column
         };
         if counts_rows && let Logical::MaxOneRow { child } = &mut join.right {
@@ -133,6 +138,22 @@ impl Binder<'_> {
                 for child in plan.children_mut() {
                     child.replace_with(|rows| rows.filtered(vec![is_taken.clone()]));
                 }
+            }
+        }
+        Ok(())
+    }
+
+    fn guard_calls_within(&self, plan: &mut Logical, is_taken: &Expr) -> Result<(), PlanError> {
+        plan.children_mut()
+            .into_iter()
+            .try_for_each(|child| deeper(|| self.guard_calls_within(child, is_taken)))?;
+        if let Logical::Generate(call) = plan
+            && call.is_call()
+        {
+            call.args[0] = self.call("and", vec![is_taken.clone(), call.args[0].clone()])?;
+            // The NULL of a skipped call could fail above. A filter between two calls would hold a limit back.
+            if !is_call(&call.child) {
+                call.child.replace_with(|rows| rows.filtered(vec![is_taken.clone()]));
             }
         }
         Ok(())
@@ -184,6 +205,16 @@ fn may_have_several_rows(join: &Join) -> bool {
 /// The comparisons of IN, or their outer operands.
 fn compared(join: &mut Join) -> impl Iterator<Item = &mut Expr> {
     join.conditions.iter_mut().chain(join.null_aware.iter_mut().map(|(left, _)| left))
+}
+
+fn is_call(plan: &Logical) -> bool {
+    matches!(plan, Logical::Generate(call) if call.is_call())
+}
+
+fn has_calls(plan: &Logical) -> bool {
+    let mut found = false;
+    plan.for_each(&mut |node| found = found || is_call(node));
+    found
 }
 
 fn has_hazard_within(plan: &Logical, outer: &BTreeSet<u64>) -> bool {

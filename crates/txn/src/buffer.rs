@@ -84,7 +84,6 @@ pub enum Locking {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[must_use = "a stage that is neither released nor rolled back stays open"]
 pub struct Stage {
-    depth: usize,
     id: u64,
 }
 
@@ -98,6 +97,7 @@ pub struct WriteBuffer {
     undo: Vec<Undo>,
     /// Sizes of the previous values in `undo`.
     undo_bytes: usize,
+    /// By ascending id.
     stages: Vec<OpenStage>,
     stages_opened: u64,
     writes_undone: u64,
@@ -238,13 +238,13 @@ impl WriteBuffer {
         self.stages_opened += 1;
         let id = self.stages_opened;
         self.stages.push(OpenStage { id, undo_start: self.undo.len(), spans_spill: false });
-        Stage { depth: self.stages.len() - 1, id }
+        Stage { id }
     }
 
     /// Closes a stage and those within it, keeping their writes.
     pub fn release(&mut self, stage: Stage) {
-        if self.is_open(stage) {
-            self.stages.truncate(stage.depth);
+        if let Some(depth) = self.depth(stage) {
+            self.stages.truncate(depth);
             if self.stages.is_empty() {
                 self.undo.clear();
                 self.undo_bytes = 0;
@@ -254,10 +254,8 @@ impl WriteBuffer {
 
     /// Undoes all writes since a stage was opened, and closes it and those within it.
     pub fn rollback_to(&mut self, stage: Stage) {
-        if !self.is_open(stage) {
-            return;
-        }
-        let undo_start = self.stages[stage.depth].undo_start;
+        let Some(depth) = self.depth(stage) else { return };
+        let undo_start = self.stages[depth].undo_start;
         while self.undo.len() > undo_start {
             if let Some(undo) = self.undo.pop() {
                 self.undo_bytes -= undo.bytes();
@@ -265,7 +263,7 @@ impl WriteBuffer {
                 self.writes_undone += 1;
             }
         }
-        if self.stages[stage.depth].spans_spill {
+        if self.stages[depth].spans_spill {
             let before = self.len();
             self.spilled.roll_back(stage.id);
             // Only entries of `override_presumption` can have an earlier epoch.
@@ -275,7 +273,7 @@ impl WriteBuffer {
             self.writes_undone += (before - self.len()) as u64;
             *self.copy.get_mut() = Copied::default();
         }
-        self.stages.truncate(stage.depth);
+        self.stages.truncate(depth);
         self.report_memory();
     }
 
@@ -286,7 +284,7 @@ impl WriteBuffer {
 
     /// Whether a stage may still be released or rolled back.
     pub fn is_open(&self, stage: Stage) -> bool {
-        self.stages.get(stage.depth).is_some_and(|open| open.id == stage.id)
+        self.depth(stage).is_some()
     }
 
     /// The keys written since a stage was opened, in order.
@@ -336,7 +334,7 @@ impl WriteBuffer {
 
     /// A snapshot of the current writes to the keys that were written since a stage was opened.
     pub(crate) fn writes_since(&self, stage: Stage) -> Writes {
-        let (memory, layers) = if self.is_open(stage) && self.stages[stage.depth].spans_spill {
+        let (memory, layers) = if self.depth(stage).is_some_and(|depth| self.stages[depth].spans_spill) {
             let since = self.entries.iter().filter(|(_, tracked)| tracked.logged_in >= stage.id);
             (
                 since.map(|(key, tracked)| (key.bytes.clone(), tracked.write.clone())).collect(),
@@ -425,6 +423,17 @@ impl WriteBuffer {
         }
         self.bytes += added;
         Ok(())
+    }
+
+    /// Closes a stage, but not those within it. Its writes become those of the stage around it.
+    pub(crate) fn dissolve(&mut self, stage: Stage) {
+        let Some(depth) = self.depth(stage) else { return };
+        self.stages.remove(depth);
+        let unreachable = self.stages.first().map_or(self.undo.len(), |outermost| outermost.undo_start);
+        if unreachable > 0 {
+            self.undo_bytes -= self.undo.drain(..unreachable).map(|undo| undo.bytes()).sum::<usize>();
+            self.stages.iter_mut().for_each(|open| open.undo_start -= unreachable);
+        }
     }
 
     /// Removes a key from a buffer that has no stages and has not spilled.
@@ -558,18 +567,21 @@ impl WriteBuffer {
 
     /// The keys in memory that were written since a stage was opened, in order.
     fn logged_since(&self, stage: Stage) -> Vec<Bytes> {
-        if !self.is_open(stage) {
-            return Vec::new();
-        }
-        if self.stages[stage.depth].spans_spill {
+        let Some(open) = self.depth(stage).map(|depth| &self.stages[depth]) else { return Vec::new() };
+        if open.spans_spill {
             let since = self.entries.iter().filter(|(_, tracked)| tracked.logged_in >= stage.id);
             return since.map(|(key, _)| key.bytes.clone()).collect();
         }
-        let mut keys: Vec<_> =
-            self.undo[self.stages[stage.depth].undo_start..].iter().map(|undo| undo.key.clone()).collect();
+        let mut keys: Vec<_> = self.undo[open.undo_start..].iter().map(|undo| undo.key.clone()).collect();
         keys.sort_unstable();
         keys.dedup();
         keys
+    }
+
+    /// The position of an open stage in `stages`.
+    #[inline]
+    fn depth(&self, stage: Stage) -> Option<usize> {
+        self.stages.binary_search_by_key(&stage.id, |open| open.id).ok()
     }
 
     fn stage_ids(&self) -> Vec<u64> {

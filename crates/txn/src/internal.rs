@@ -379,6 +379,11 @@ pub fn undo_and_release(txn: &mut Transaction, stage: Stage) -> BoxFuture<'_, ()
     Box::pin(txn.undo_and_release(stage))
 }
 
+/// Like [`Transaction::release`], but later savepoints stay valid.
+pub fn dissolve(txn: &mut Transaction, stage: Stage) {
+    txn.dissolve(stage);
+}
+
 /// The range locks of a prepared transaction. They exist only in memory, and are released when this is dropped.
 pub struct PreparedRanges(RangeLocks);
 

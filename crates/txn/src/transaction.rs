@@ -473,6 +473,10 @@ impl Transaction {
         self.buffer.release(stage);
     }
 
+    pub(crate) fn dissolve(&mut self, stage: Stage) {
+        self.buffer.dissolve(stage);
+    }
+
     /// Undoes what was written since, and forgets the point. Locks stay, as in MySQL.
     pub fn rollback_to(&mut self, stage: Stage) {
         self.ranges.note_undo();

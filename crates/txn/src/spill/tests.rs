@@ -60,7 +60,11 @@ impl Trial {
             0..120 => self.write(step),
             120..135 => self.check_presumption(),
             135..155 => self.stages.push((self.buffer.stage(), step, self.model.clone())),
-            155..170 => {
+            155..160 if !self.stages.is_empty() => {
+                let position = self.rng.random_range(0..self.stages.len());
+                self.buffer.dissolve(self.stages.remove(position).0);
+            }
+            160..170 => {
                 if let Some((stage, ..)) = self.close_stage() {
                     self.buffer.release(stage);
                 }
@@ -284,6 +288,23 @@ fn thousands_of_statements_and_savepoints_leave_few_runs_and_can_be_undone() {
     }
     buffer.rollback_to(savepoints[0]);
     assert!(buffer.is_empty() && !buffer.has_spilled());
+}
+
+#[test]
+fn savepoints_that_are_replaced_keep_no_versions() {
+    for threshold in [0, usize::MAX] {
+        let (mut buffer, _) = spilling(threshold, u64::MAX);
+        let mut savepoints = [buffer.stage(), buffer.stage()];
+        for number in 0..500_u32 {
+            let savepoint = &mut savepoints[number as usize % 2];
+            buffer.dissolve(*savepoint);
+            *savepoint = buffer.stage();
+            put(&mut buffer, 0, &number.to_be_bytes()).unwrap();
+            assert!(buffer.len() < 100 && buffer.memory_bytes() < 2000);
+        }
+        buffer.rollback_to(savepoints[0]);
+        assert_eq!(value(&buffer, 0), Some(key(497)));
+    }
 }
 
 #[test]

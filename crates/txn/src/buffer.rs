@@ -460,12 +460,18 @@ impl WriteBuffer {
 
     /// Removes the writes to a range as if they had never been made.
     pub(crate) fn forget(&mut self, range: &Range<Key>) {
-        let is_gone = |undo: &Undo| contains(range, &undo.key);
-        for stage in &mut self.stages {
-            stage.undo_start -= self.undo[..stage.undo_start].iter().filter(|undo| is_gone(undo)).count();
+        let (first, mut removed) = (self.first_logged(range), Vec::new());
+        for (position, undo) in (first..).zip(self.undo.split_off(first)) {
+            if contains(range, &undo.key) {
+                self.undo_bytes -= undo.bytes();
+                removed.push(position);
+            } else {
+                self.undo.push(undo);
+            }
         }
-        self.undo.retain(|undo| !is_gone(undo));
-        self.undo_bytes = self.undo.iter().map(Undo::bytes).sum();
+        for stage in self.stages.iter_mut().rev().take_while(|stage| stage.undo_start > first) {
+            stage.undo_start -= removed.partition_point(|position| *position < stage.undo_start);
+        }
         self.remove_ranges(std::slice::from_ref(range));
     }
 
@@ -578,6 +584,19 @@ impl WriteBuffer {
         keys
     }
 
+    /// A position in the undo log before which it has no key of a range. The search goes back only to the creation of
+    /// the range's entries, because a long transaction may create and drop a temporary table many times.
+    fn first_logged(&self, range: &Range<Key>) -> usize {
+        let mut left = self.entries.range::<[u8], _>(bounds_of(range)).count();
+        let mut position = self.undo.len();
+        while left > 0 && position > 0 {
+            position -= 1;
+            let undo = &self.undo[position];
+            left -= usize::from(undo.previous.is_none() && contains(range, &undo.key));
+        }
+        position
+    }
+
     /// The position of an open stage in `stages`.
     #[inline]
     fn depth(&self, stage: Stage) -> Option<usize> {
@@ -593,9 +612,11 @@ impl WriteBuffer {
         for key in entries.map(|(key, _)| key.bytes.clone()).collect::<Vec<_>>() {
             self.replace(key, None);
         }
-        let stages = self.stage_ids();
-        if self.has_spilled() && self.spilled.forget(ranges, &stages) {
-            *self.copy.get_mut() = Copied::default();
+        if self.has_spilled() {
+            let stages = self.stage_ids();
+            if self.spilled.forget(ranges, &stages) {
+                *self.copy.get_mut() = Copied::default();
+            }
         }
         self.report_memory();
     }

@@ -75,6 +75,24 @@ fn a_stage_rolled_back_over_is_closed() {
     assert_eq!(buffer.bytes(), 2);
 }
 
+#[test]
+fn forgetting_new_keys_does_not_read_the_earlier_undo_log() {
+    let mut buffer = WriteBuffer::new();
+    let outer = buffer.stage();
+    (0..100).for_each(|number| buffer.put(key(&format!("a{number}")), key("1"), Locking::AtCommit));
+    let range = Key::new(*b"t")..Key::new(*b"u");
+    assert_eq!(buffer.first_logged(&range), 100);
+    buffer.put(key("t"), key("1"), Locking::AtCommit);
+    let inner = buffer.stage();
+    buffer.put(key("t"), key("2"), Locking::AtCommit);
+    buffer.put(key("b"), key("1"), Locking::AtCommit);
+    assert_eq!(buffer.first_logged(&range), 100);
+    buffer.forget(&range);
+    assert_eq!((buffer.written_since(inner), buffer.undo_bytes), (vec![key("b")], 0));
+    buffer.rollback_to(outer);
+    assert!(buffer.is_empty());
+}
+
 #[derive(Debug, Clone)]
 enum Step {
     Put(u8, u8),

@@ -7,13 +7,14 @@
 //! Rows of both kinds lie in a write buffer ([`OwnRows`]) under keys that no store has. So they spill and are read like
 //! the writes of a transaction: the stores return nothing, and the union scan adds the rows.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, TableInfo};
 use tidewater_codec::{DbId, Key, TableId, physical_key};
+use tidewater_ddl::StatsScope;
 use tidewater_distsql::DirtyRows;
 use tidewater_rows::WrittenRows;
 use tidewater_schema::TemporaryChange;
@@ -52,6 +53,9 @@ impl LocalTable {
 
 /// Versions of the schema of all sessions stay below this; those with tables of the session are above.
 const OWN_VERSIONS: i64 = 1 << 40;
+
+/// The id under which a transaction counts its writes to the tables that it has dropped. No table has it.
+const DROPPED_TABLES: TableId = TableId::OF_SESSION.start;
 
 impl Default for TemporaryTables {
     fn default() -> Self {
@@ -272,7 +276,35 @@ impl TransactionState {
             TemporaryChange::Add(database, table) => self.temporary.add(database, table.clone()),
             TemporaryChange::Replace(database, table) => self.temporary.describe(database, table.clone()),
             TemporaryChange::Truncate(id) => self.temporary.restart_numbering(id),
-            TemporaryChange::Drop(id) => self.temporary.remove(id),
+            TemporaryChange::Drop(id) => {
+                self.temporary.remove(id);
+                if let Some(open) = &mut self.current {
+                    open.touched.remove(&id);
+                    count_as_dropped(&mut open.modified, id);
+                }
+            }
         }
+    }
+}
+
+/// Each statement sums the counts of its transaction, which may create and drop a table thousands of times.
+fn count_as_dropped(modified: &mut BTreeMap<StatsScope, u64>, table: TableId) {
+    if let Some(rows) = modified.remove(&StatsScope::from(table)) {
+        *modified.entry(DROPPED_TABLES.into()).or_default() += rows;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dropped_tables_share_one_count() {
+        let mut modified = BTreeMap::new();
+        for table in (1..=100).map(|number| TableId(TableId::OF_SESSION.start.0 + number)) {
+            modified.insert(StatsScope::from(table), 2);
+            count_as_dropped(&mut modified, table);
+        }
+        assert_eq!(modified.into_values().collect::<Vec<_>>(), [200]);
     }
 }

@@ -54,6 +54,12 @@ impl LocalTable {
 /// Versions of the schema of all sessions stay below this; those with tables of the session are above.
 const OWN_VERSIONS: i64 = 1 << 40;
 
+/// The version of a schema with the tables of a session. A pooled connection can change them millions of times, and
+/// the versions then repeat.
+fn own_version(base: i64, changes: i64) -> i64 {
+    base + (changes % (i64::MAX / OWN_VERSIONS) + 1) * OWN_VERSIONS
+}
+
 /// The id under which a transaction counts its writes to the tables that it has dropped. No table has it.
 const DROPPED_TABLES: TableId = TableId::OF_SESSION.start;
 
@@ -96,7 +102,7 @@ impl TemporaryTables {
         for table in &self.tables {
             table.put(&mut builder, &base);
         }
-        let all = Arc::new(builder.build(base.version() + self.changes * OWN_VERSIONS));
+        let all = Arc::new(builder.build(own_version(base.version(), self.changes)));
         *known = Some((base, Arc::clone(&all)));
         all
     }
@@ -170,7 +176,7 @@ impl TemporaryTables {
         let Some((base, all)) = self.schema.get_mut() else { return };
         let mut builder = InfoSchemaBuilder::from_schema(all);
         change(&mut builder, base);
-        *all = Arc::new(builder.build(base.version() + self.changes * OWN_VERSIONS));
+        *all = Arc::new(builder.build(own_version(base.version(), self.changes)));
     }
 
     /// As for a stored table, the `AUTO_INCREMENT` option no longer applies.
@@ -297,6 +303,14 @@ fn count_as_dropped(modified: &mut BTreeMap<StatsScope, u64>, table: TableId) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn versions_stay_above_the_shared_ones_after_any_number_of_changes() {
+        for changes in [1, (1 << 23) - 2, (1 << 23) - 1, 1 << 23, 1 << 24, 1 << 50] {
+            assert!(own_version(7, changes) > OWN_VERSIONS);
+            assert_ne!(own_version(7, changes), own_version(7, changes + 1));
+        }
+    }
 
     #[test]
     fn dropped_tables_share_one_count() {

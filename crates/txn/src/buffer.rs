@@ -45,6 +45,8 @@ use crate::spill::{Account, Layers, RunWriter, Spill, Tiers, contains};
 
 /// The memory of an entry besides its key and value: its part of a tree node, and the headers of two shared buffers.
 const ENTRY_BYTES: usize = 224;
+/// The copies that are kept up to date for statements that run within each other.
+const COPIES_MAX: usize = 3;
 
 /// What a transaction does to a key, and how it is to be checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,7 +103,7 @@ pub struct WriteBuffer {
     stages: Vec<OpenStage>,
     stages_opened: u64,
     writes_undone: u64,
-    copy: Mutex<Copied>,
+    copies: Mutex<Copies>,
     /// Absent if the buffer never spills.
     account: Option<Account>,
     spilled: Tiers,
@@ -109,27 +111,24 @@ pub struct WriteBuffer {
     packer: Packer,
 }
 
-/// What readers were last given.
+/// What readers were last given. While a statement reads one copy, the functions that it calls need another.
 #[derive(Debug, Default)]
+struct Copies(Vec<Copied>);
+
+#[derive(Debug)]
 struct Copied {
-    /// Absent until somebody reads.
-    view: Option<BufferView>,
+    view: BufferView,
     /// Written since.
     late: Vec<Bytes>,
 }
 
-impl Copied {
+impl Copies {
     /// A key is not any more as it was copied.
+    #[inline]
     fn outdate(&mut self, key: &Bytes, written: usize) {
-        if self.view.is_none() {
-            return;
-        }
-        if self.late.len() > written {
-            // To copy everything costs less, if anybody ever wants it again.
-            *self = Self::default();
-            return;
-        }
-        self.late.push(key.clone());
+        // To copy everything costs less, if anybody ever wants it again.
+        self.0.retain(|copy| copy.late.len() <= written);
+        self.0.iter_mut().for_each(|copy| copy.late.push(key.clone()));
     }
 }
 
@@ -221,16 +220,22 @@ impl WriteBuffer {
 
     /// [`Self::values`] for a reader that also searches them by secondary keys.
     pub fn view(&self) -> BufferView {
-        let mut copy = self.copy.lock();
-        let late = std::mem::take(&mut copy.late);
+        let mut guard = self.copies.lock();
+        let copies = &mut guard.0;
+        if let Some(current) = copies.iter().find(|copy| copy.late.is_empty()) {
+            return current.view.clone();
+        }
         let write = |key: &Bytes| self.entries.get(&key[..]).map(|tracked| tracked.write.value.clone());
-        if let Some(view) = &mut copy.view
-            && (late.is_empty() || view.update(late, write))
-        {
-            return view.clone();
+        for copy in copies.iter_mut() {
+            if copy.view.update(&mut copy.late, write) {
+                return copy.view.clone();
+            }
         }
         let all = self.entries.iter().map(|(key, tracked)| (key.bytes.clone(), tracked.write.value.clone()));
-        copy.view.insert(BufferView::new(all.collect(), self.layers().clone())).clone()
+        let view = BufferView::new(all.collect(), self.layers().clone());
+        copies.truncate(COPIES_MAX - 1);
+        copies.push(Copied { view: view.clone(), late: Vec::new() });
+        view
     }
 
     /// Opens a stage.
@@ -271,7 +276,7 @@ impl WriteBuffer {
             self.bytes =
                 self.entries.iter().map(|(key, tracked)| write_bytes(&key.bytes, &tracked.write)).sum();
             self.writes_undone += (before - self.len()) as u64;
-            *self.copy.get_mut() = Copied::default();
+            *self.copies.get_mut() = Copies::default();
         }
         self.stages.truncate(depth);
         self.report_memory();
@@ -396,7 +401,7 @@ impl WriteBuffer {
         }
         let current = self.stages.last().map_or(0, |stage| stage.id);
         let added = write_bytes(&key, &write);
-        self.copy.get_mut().outdate(&key, self.entries.len());
+        self.copies.get_mut().outdate(&key, self.entries.len());
         match self.entries.entry(key.into()) {
             Entry::Occupied(mut entry) => {
                 self.bytes -= write_bytes(&entry.key().bytes, &entry.get().write);
@@ -513,7 +518,7 @@ impl WriteBuffer {
         for stage in &mut self.stages {
             (stage.undo_start, stage.spans_spill) = (0, true);
         }
-        *self.copy.get_mut() = Copied::default();
+        *self.copies.get_mut() = Copies::default();
         self.report_memory();
         self.spilled.merge(&stages, spilled_bytes)
     }
@@ -615,14 +620,14 @@ impl WriteBuffer {
         if self.has_spilled() {
             let stages = self.stage_ids();
             if self.spilled.forget(ranges, &stages) {
-                *self.copy.get_mut() = Copied::default();
+                *self.copies.get_mut() = Copies::default();
             }
         }
         self.report_memory();
     }
 
     fn replace(&mut self, key: Bytes, tracked: Option<Tracked>) {
-        self.copy.get_mut().outdate(&key, self.entries.len());
+        self.copies.get_mut().outdate(&key, self.entries.len());
         if let Some(old) = self.entries.get(&key[..]) {
             self.bytes -= write_bytes(&key, &old.write);
         }

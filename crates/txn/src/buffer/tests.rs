@@ -175,6 +175,22 @@ fn readers_are_given_what_was_written_before_them() {
 }
 
 #[test]
+fn statements_within_a_reader_do_not_copy_everything_again() {
+    let mut buffer = WriteBuffer::new();
+    (0..1000).for_each(|index| buffer.put(key(&format!("{index:04}")), key("old"), Locking::WithStatement));
+    for index in 0..100 {
+        let (written, outer) = (key(&format!("{index:04}")), buffer.values());
+        buffer.put(written.clone(), key("new"), Locking::WithStatement);
+        let copies = &buffer.copies.get_mut().0;
+        let known: Vec<_> = copies.iter().map(|copy| Arc::as_ptr(copy.view.values())).collect();
+        let inner = buffer.values();
+        assert_eq!((&outer[&written], &inner[&written]), (&Some(key("old")), &Some(key("new"))));
+        assert_eq!(inner.values().filter(|value| value.as_deref() == Some(b"new")).count(), index + 1);
+        assert_eq!(known.contains(&Arc::as_ptr(&inner)), index > 0);
+    }
+}
+
+#[test]
 fn a_copy_that_nobody_reads_any_more_is_brought_up_to_date_in_place() {
     let mut buffer = WriteBuffer::new();
     for index in 0..1000 {
@@ -190,6 +206,6 @@ fn a_copy_that_nobody_reads_any_more_is_brought_up_to_date_in_place() {
     for _ in 0..20 {
         (0..100).for_each(|index| buffer.put(key(&format!("{index:04}")), key("3"), Locking::WithStatement));
     }
-    assert!(buffer.copy.get_mut().late.len() <= 1001);
+    assert!(buffer.copies.get_mut().0.is_empty());
     assert!(buffer.values().values().take(100).all(|value| value.as_deref() == Some(b"3")));
 }

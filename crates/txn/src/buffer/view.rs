@@ -1,6 +1,6 @@
 //! The copy of a write buffer that statements read, and secondary indexes over it.
 //!
-//! There is one copy for all statements: each brings it up to date with what was written since the last one. A
+//! Statements that follow each other share one copy: each brings it up to date with what was written since the last. A
 //! transaction that reads a thousand times between its writes copies each of them once. An index is built by its first
 //! search, and follows the writes in the same way. Spilled writes are immutable, and shared instead of copied.
 
@@ -181,10 +181,10 @@ impl BufferView {
         Ok(read(&index.entries))
     }
 
-    /// Takes in the current writes of some keys; `false` if a statement still reads this view.
+    /// Takes in the current writes of some keys and empties their list; `false` if a statement still reads this view.
     pub(super) fn update(
         &mut self,
-        keys: Vec<Bytes>,
+        keys: &mut Vec<Bytes>,
         write: impl Fn(&Bytes) -> Option<Option<Bytes>>,
     ) -> bool {
         let Some(values) = Arc::get_mut(&mut self.values) else { return false };
@@ -195,7 +195,7 @@ impl BufferView {
             index.stale.len() < index.secondary_keys.len()
         });
         let mut gaps = self.gaps.lock();
-        for key in keys {
+        for key in std::mem::take(keys) {
             let current = write(&key);
             // Without a write in memory, a spilled value can show again.
             if current.as_ref().map_or(!self.spilled.is_empty(), Option::is_some) {

@@ -9,6 +9,7 @@ use tidewater_codec::TableId;
 use tidewater_executor::{BoxedOperator, ExecContext, ExecError, Operator};
 use tidewater_expr::{Expr, StoredFunction};
 use tidewater_statement::Planned;
+use tidewater_types::internal::variable_bytes;
 use tidewater_types::{Datum, FieldType};
 use tokio::sync::{mpsc, oneshot};
 
@@ -16,7 +17,7 @@ use crate::call_order::unbatched_calls;
 use crate::error::DmlError;
 use crate::session::WriteSession;
 
-/// A batch of rows ends when its strings reach this size.
+/// A batch of rows ends when its strings and JSON documents reach this size.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// The operators' end of the calls of one statement.
@@ -189,11 +190,9 @@ impl Operator for CallFunction {
         {
             let mut values = row.row(0, self.child.schema());
             values.push(self.call(row).await?);
-            for value in &values {
-                if let Datum::Bytes(text) = value {
-                    memory.grow(text.len())?;
-                    bytes += text.len();
-                }
+            for size in values.iter().map(variable_bytes).filter(|size| *size > 0) {
+                memory.grow(size)?;
+                bytes += size;
             }
             rows.push_row(&values);
             count += 1;

@@ -57,6 +57,21 @@ async fn long_computed_values_give_the_results_of_short_ones() {
 }
 
 #[tokio::test]
+async fn documents_from_stored_functions_are_counted_and_batched_like_strings() {
+    let session = &mut root(&open(Regions::One).await);
+    let rows = (0..60).map(|id| format!("({id})")).collect::<Vec<_>>().join(", ");
+    let setup = format!(
+        "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES {rows};
+        CREATE FUNCTION f(id INT, n INT) RETURNS JSON DETERMINISTIC RETURN JSON_ARRAY(id, SPACE(n));
+        SET tidb_mem_quota_query = 4 << 20"
+    );
+    run(session, &setup).await.unwrap();
+    run(session, "SELECT SUM(JSON_LENGTH(f(id, 100000))) FROM t").await.unwrap();
+    let too_long = run(session, "SELECT SUM(JSON_LENGTH(f(id, 5000000))) FROM t WHERE id < 1").await;
+    assert_eq!(too_long.unwrap_err().code, 8175);
+}
+
+#[tokio::test]
 async fn json_table_does_not_copy_its_document_into_its_rows() {
     let session = &mut root(&open(Regions::One).await);
     let table = "CREATE TABLE t (id INT PRIMARY KEY, j JSON);

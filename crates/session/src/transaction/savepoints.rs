@@ -67,8 +67,11 @@ impl TransactionState {
 
 impl OpenTransaction {
     pub(crate) fn set_savepoint(&mut self, level: u32, name: &str) {
-        // MySQL replaces a savepoint of the same name. Its stage stays open below, which does no harm.
-        self.savepoints.retain(|known| !known.is_named(level, name));
+        // MySQL replaces a savepoint of the same name. An open stage would keep old versions of its rows.
+        if let Some(position) = self.savepoints.iter().rposition(|known| known.is_named(level, name)) {
+            let replaced = self.savepoints.remove(position);
+            tidewater_txn::internal::dissolve(&mut self.txn, replaced.rows);
+        }
         let (rows, schema) = (self.txn.savepoint(), self.schema_checkpoint());
         self.savepoints.push(Savepoint {
             name: name.to_owned(),
@@ -110,7 +113,7 @@ impl OpenTransaction {
 
     /// Removes a savepoint and all later ones.
     fn take_savepoint(&mut self, level: u32, name: &str) -> Option<Savepoint> {
-        let position = self.savepoints.iter().position(|known| known.is_named(level, name))?;
+        let position = self.savepoints.iter().rposition(|known| known.is_named(level, name))?;
         self.savepoints.drain(position..).next()
     }
 }

@@ -106,3 +106,16 @@ async fn a_transaction_writes_no_file_if_temporary_storage_is_disabled() {
     assert_eq!(code(&mut session, insert).await, 1878);
     assert_eq!(values(&mut session, "SELECT COUNT(*) FROM t").await, "0");
 }
+
+#[tokio::test]
+async fn a_savepoint_that_is_set_again_keeps_no_earlier_rows() {
+    let database = open(Shortcuts::ALL).await;
+    let mut session = root(database.sql());
+    must(&mut session, "CREATE TABLE t (id INT PRIMARY KEY, n INT, s TEXT); BEGIN").await;
+    must(&mut session, "INSERT INTO t VALUES (1, 0, '')").await;
+    for _ in 0..100 {
+        must(&mut session, "SAVEPOINT a; UPDATE t SET n = n + 1, s = SPACE(10000 + n) WHERE id = 1").await;
+    }
+    assert!(tidewater_session::internal::session_memory(&session).consumed() < 300_000);
+    assert_eq!(values(&mut session, "ROLLBACK TO a; SELECT n FROM t").await, "99");
+}

@@ -256,6 +256,12 @@ impl Optimizer<'_> {
         }
         if source.locks_ranges && (!path.is_restricted || only_excludes_keys(source, path)) {
             cost += cost::table_lock(read * part, source.stats.pseudo);
+        } else if source.locks_ranges
+            && !source.stats.pseudo
+            && !matches!(reader.kind, ReaderKind::LookUp { .. })
+        {
+            // A range can hold as many rows as its table, for example if there is only one tenant.
+            cost += cost::range_lock(read * part);
         }
         if cost > bound {
             return Ok(None);

@@ -61,10 +61,16 @@ pub(crate) fn cache_misses(table_rows: f64) -> f64 {
 /// One request to a store.
 pub(crate) const REQUEST: f64 = 20.0;
 
-/// Locking the rows of a scan without bounds, which blocks all other writers however small the table is. The price of
-/// a row makes an index win up to about a quarter of the table, as in MySQL, and always if there are no statistics.
+/// Locking the rows of a scan that fetches none by handle. Such a scan is so cheap that it would be preferred to an
+/// index that locks far fewer. As in MySQL, the index then wins up to a quarter or a third of the rows.
+pub(crate) fn range_lock(rows: f64) -> f64 {
+    rows * 3.0
+}
+
+/// Locking the rows of a scan without bounds, which blocks all other writers however small the table is. If there are
+/// no statistics, an index always wins.
 pub(crate) fn table_lock(rows: f64, is_estimate_guessed: bool) -> f64 {
-    1_000.0 + rows * if is_estimate_guessed { 16.0 } else { 3.0 }
+    1_000.0 + if is_estimate_guessed { rows * 16.0 } else { range_lock(rows) }
 }
 
 /// Checking conditions.

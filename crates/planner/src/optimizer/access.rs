@@ -190,7 +190,11 @@ impl Optimizer<'_> {
         let table_width = source_width(source);
         // A reader whose rows are asked for in order by a limit is read only as far as needed.
         let wanted = order.and_then(|(required, _)| required.rows_wanted);
-        let part = wanted.map_or(1.0, |wanted| (wanted / rows.max(1.0)).min(1.0));
+        // Guesses for a few filters leave less than one row. A sort, which is certain to lock the whole table, must not
+        // win by them, so the rows are then expected halfway.
+        let part_max =
+            if source.locks_ranges && source.stats.pseudo && !path.is_restricted { 0.5 } else { 1.0 };
+        let part = wanted.map_or(1.0, |wanted| (wanted / rows.max(1.0)).min(part_max));
         let passed =
             order.filter(|_| part < 1.0).map_or(0.0, |(_, way)| self.share_passed(source, path, way));
         let part = passed + (1.0 - passed) * part;

@@ -79,6 +79,16 @@ impl Grouping {
         self.keys.iter().any(|key| column.is_value(key))
     }
 
+    /// Whether no two groups have the same select list, because it shows all keys.
+    pub(super) fn is_distinct_by(&self, selected: &[Expr]) -> bool {
+        // A total of ROLLUP can equal the group whose key is NULL.
+        !self.is_rollup
+            && self.keys.iter().all(|key| {
+                let shown = self.show_keys(key.clone());
+                selected.iter().any(|own| same(own, &shown))
+            })
+    }
+
     /// Whether the column has one value per group.
     pub(super) fn determines(&self, column: &ColumnRef) -> bool {
         self.determined.contains(&column.unique_id)

@@ -11,6 +11,7 @@ use tidewater_types::{ErrorCode, SqlMode, deeper};
 
 use super::aggregate::{find_aggregates, forms_group, has_aggregate};
 use super::any_value;
+use super::distinct_order::Unselected;
 use super::errors::{AGGREGATE_NOT_SELECTED, AGGREGATE_ORDERS_ROWS};
 use super::from::From;
 use super::grouping::Grouping;
@@ -121,6 +122,7 @@ impl Binder<'_> {
         }
         let env_aggregates = grouped.then_some(aggregates.as_slice());
         let input = Rc::clone(&env.scope);
+        let distinct_input = (select.distinct && !order_by.is_empty()).then(|| env.plan.column_ids());
 
         // The select list.
         let mut env = Env {
@@ -263,9 +265,17 @@ impl Binder<'_> {
         let checks_order = self.cx.eval.sql_mode().contains(SqlMode::ONLY_FULL_GROUP_BY)
             && !repeats_subquery
             && !is_order_unused;
+        let mut reads_unselected: Vec<bool> = Vec::new();
+        if checks_order
+            && let Some(columns) = &distinct_input
+            && !grouping.as_ref().is_some_and(|grouping| grouping.is_distinct_by(&exprs))
+        {
+            let unselected = Unselected::new(&plan, columns, &exprs);
+            reads_unselected.extend(by.iter().map(|(expr, _)| unselected.is_read_by(expr)));
+        }
         let is_checked = |position: usize| match order_by.get(position).map(|item| &item.expr) {
             Some(ast::Expr::Aggregate(call)) if !forms_group(call) => false,
-            _ => checks_order,
+            _ => reads_unselected.get(position) == Some(&true),
         };
         self.last_ungrouped_scope = (!grouped).then_some(input);
         self.project(plan, exprs, columns, by, select.distinct, is_checked).map_err(|error| match error {

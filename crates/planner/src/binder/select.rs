@@ -216,7 +216,9 @@ impl Binder<'_> {
                 env.plan = plan;
                 continue;
             }
-            let expr = match position_meant(&item.expr, &items, &env.scope) {
+            let meant = position_meant(&item.expr, &items, &env.scope)
+                .or_else(|| select.distinct.then(|| position_repeated(&item.expr, &items, &exprs)).flatten());
+            let expr = match meant {
                 Some(at) => at_position(&exprs, at, "order clause")?.clone(),
                 None => {
                     // A bare name is the alias first; within an expression a column hides the alias.
@@ -597,6 +599,18 @@ pub(super) fn has_subquery(expr: &ast::Expr) -> bool {
     use ast::Expr as E;
     matches!(expr, E::Subquery(_) | E::Exists(_) | E::InSubquery { .. } | E::Quantified { .. })
         || expr.children().into_iter().any(|child| deeper(|| has_subquery(child)))
+}
+
+/// The position of the item that a sort key repeats. Bound again, a call of a stored function would be another column.
+fn position_repeated(key: &ast::Expr, items: &[Item<'_>], exprs: &[Expr]) -> Option<i64> {
+    // A bare name can be the alias of another item.
+    if matches!(key, ast::Expr::Column(_)) {
+        return None;
+    }
+    (1_i64..)
+        .zip(items.iter().zip(exprs))
+        .find(|(_, (item, expr))| item.ast() == Some(key) && expr.is_deterministic())
+        .map(|(position, _)| position)
 }
 
 /// The expression over the columns of a select list; `Err` names a column that the list does not tell.

@@ -237,6 +237,13 @@ fn follow_here(plan: &Logical, determined: &mut BTreeSet<u64>, above: &[&Expr]) 
             follow_generated(source, determined);
         }
         Logical::Aggregation(_) | Logical::Dual { .. } | Logical::WorkingTable { .. } => {
+            // What holds among the keys before grouping holds among the groups, but not in the totals of a ROLLUP.
+            if let Logical::Aggregation(agg) = plan
+                && !matches!(agg.child, Logical::Expand(_))
+            {
+                let keys: Vec<_> = agg.group_by.iter().map(|(key, column)| (key, column)).collect();
+                follow_outputs(&agg.child, &keys, determined, &[]);
+            }
             if plan.unique_keys().iter().any(|key| is_determined(key, determined)) {
                 determined.extend(plan.column_ids());
             }
@@ -259,20 +266,8 @@ fn follow_here(plan: &Logical, determined: &mut BTreeSet<u64>, above: &[&Expr]) 
             equate(conditions, determined);
         }
         Logical::Projection { child, exprs, schema } => {
-            // Both ways: a column of the list determines the one it shows, and is determined with it.
-            for (expr, column) in exprs.iter().zip(schema) {
-                if let Expr::Column(source) = expr
-                    && determined.contains(&column.unique_id)
-                {
-                    determined.insert(source.unique_id);
-                }
-            }
-            follow(child, determined, above);
-            for (expr, column) in exprs.iter().zip(schema) {
-                if covered_by(expr, determined) {
-                    determined.insert(column.unique_id);
-                }
-            }
+            let outputs: Vec<_> = exprs.iter().zip(schema).collect();
+            follow_outputs(child, &outputs, determined, above);
         }
         Logical::Join(join) => {
             let on = if join.kind == JoinKind::Inner { join.conditions.as_slice() } else { &[] };
@@ -316,6 +311,28 @@ fn follow_here(plan: &Logical, determined: &mut BTreeSet<u64>, above: &[&Expr]) 
             for child in plan.children() {
                 follow(child, determined, &[]);
             }
+        }
+    }
+}
+
+/// Follows both ways: an output determines the column that it shows, and is determined with its inputs.
+fn follow_outputs(
+    child: &Logical,
+    outputs: &[(&Expr, &ColumnRef)],
+    determined: &mut BTreeSet<u64>,
+    above: &[&Expr],
+) {
+    for &(expr, column) in outputs {
+        if let Expr::Column(source) = expr
+            && determined.contains(&column.unique_id)
+        {
+            determined.insert(source.unique_id);
+        }
+    }
+    follow(child, determined, above);
+    for &(expr, column) in outputs {
+        if covered_by(expr, determined) {
+            determined.insert(column.unique_id);
         }
     }
 }

@@ -373,7 +373,9 @@ fn plan_written(
 pub(crate) fn written_columns(targets: &[WriteTarget]) -> BTreeSet<u64> {
     let mut required = BTreeSet::new();
     for target in targets {
-        required.extend(target.columns.iter().flatten().copied());
+        // The writer computes the virtual columns of the old row itself, by rules under which they do not fail.
+        let columns = target.columns.iter().zip(&target.table.source.info.columns);
+        required.extend(columns.filter(|(_, info)| !info.is_virtual_generated()).filter_map(|(id, _)| *id));
         required.extend(target.handle.iter().copied());
         for (_, condition) in &target.table.view_checks {
             crate::expr_tools::collect_columns(condition, &mut required);

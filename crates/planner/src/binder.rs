@@ -35,6 +35,7 @@ mod locking;
 mod merged_digits;
 mod mode_effect;
 mod on_duplicate;
+mod optional_calls;
 pub(crate) mod origins;
 mod outer_aggregate;
 mod partition;

@@ -192,6 +192,8 @@ pub(crate) struct Generate {
     pub outer: bool,
     /// No two of all rows are equal.
     pub has_distinct_rows: bool,
+    /// It is a call that is made only if its result is read.
+    pub is_optional: bool,
     /// The child's columns that only the arguments read. They are not returned.
     pub consumed: BTreeSet<u64>,
 }

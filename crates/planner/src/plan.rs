@@ -220,10 +220,11 @@ fn plan_query(
 /// Rules, then search.
 pub(crate) fn search(
     binder: &mut Binder<'_>,
-    plan: Logical,
+    mut plan: Logical,
     required: BTreeSet<u64>,
     output: Vec<ColumnRef>,
 ) -> Result<Arc<PhysicalPlan>, PlanError> {
+    binder.require_calls_beside_assignments(&mut plan);
     let cx = binder.cx;
     let budget = Budget::new(&cx.vars, cx.eval.clock_for_time_limit());
     let mut rules = rule_context(binder, &budget, required, output);

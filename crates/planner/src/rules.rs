@@ -44,6 +44,7 @@ use crate::{PlanError, PlannerVars};
 
 pub(crate) use outer_to_anti::is_padding_test;
 pub(crate) use outer_to_inner::{is_strict, rejects_nulls};
+pub(crate) use prune_columns::prune;
 pub(crate) use push_down_aggregation::merging_parts;
 
 /// What rules work with.

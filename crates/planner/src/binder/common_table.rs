@@ -201,6 +201,7 @@ impl Binder<'_> {
         self.common_tables.extend(hidden);
         let mut bound = bound?;
         self.add_exact_columns(&common.definition.query, &mut bound);
+        self.classify_calls(&common.definition.query, &mut bound)?;
         Ok(bound)
     }
 
@@ -217,10 +218,12 @@ impl Binder<'_> {
         let position = match find() {
             Some(position) => position,
             None => {
-                let bound = self.bind_definition(common)?;
+                let mut bound = self.bind_definition(common)?;
                 if stays_in_place(self, &bound.plan) {
                     return Ok(bound);
                 }
+                // A reader that is materialized could not require them afterward.
+                self.require_read_calls(&mut bound)?;
                 let table = self.share(common, bound);
                 let mut shared = common.shared.borrow_mut();
                 shared.push(table);

@@ -118,6 +118,7 @@ impl Binder<'_> {
             columns,
             outer: false,
             has_distinct_rows: false,
+            is_optional: false,
             consumed: Default::default(),
         }));
         Ok(Some(Bound { plan, columns: scope }))

@@ -36,6 +36,7 @@ impl Binder<'_> {
             columns,
             outer: false,
             has_distinct_rows: false,
+            is_optional: false,
             consumed: Default::default(),
         }));
         name_derived(plan, scope, &table.alias, &[])

@@ -45,7 +45,7 @@ impl Binder<'_> {
 }
 
 /// MySQL avoids evaluating a subquery or an assignment once for each reference to its column.
-fn is_merged(query: &ast::Query) -> bool {
+pub(super) fn is_merged(query: &ast::Query) -> bool {
     let is_costly = |expr: &ast::Expr| has_subquery(expr) || matches!(expr, ast::Expr::Assign { .. });
     is_mergeable_query(query)
         && unparenthesized(query).as_select().is_none_or(|select| !listed_exprs(select).any(is_costly))

@@ -315,6 +315,7 @@ impl Binder<'_> {
             columns: Vec::new(),
             outer: false,
             has_distinct_rows: false,
+            is_optional: false,
             consumed: Default::default(),
         }));
         Ok(Bound { plan, columns })

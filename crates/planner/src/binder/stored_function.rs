@@ -190,6 +190,7 @@ pub(super) fn call_above(
         columns: vec![column.clone()],
         outer: false,
         has_distinct_rows: false,
+        is_optional: false,
         consumed: Default::default(),
     }))
 }

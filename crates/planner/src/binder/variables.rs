@@ -74,6 +74,10 @@ impl Variables {
         self.widened.insert(name, wider);
     }
 
+    pub(super) fn assigns_any(&self) -> bool {
+        !self.assigned.is_empty()
+    }
+
     fn may_change(&self, name: &str) -> bool {
         self.calls_function || self.assigned.contains(name)
     }

@@ -72,6 +72,9 @@ impl Binder<'_> {
         }
         if is_mergeable(view, query) {
             self.add_exact_columns(query, &mut bound);
+            self.classify_calls(query, &mut bound)?;
+        } else {
+            self.require_read_calls(&mut bound)?;
         }
         let mut from = name_derived(bound.plan, bound.columns, &alias, &names)?;
         for column in &mut from.scope.columns {

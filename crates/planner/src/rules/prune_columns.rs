@@ -17,7 +17,7 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
     Ok(plan)
 }
 
-pub(super) fn prune(
+pub(crate) fn prune(
     plan: &mut Logical,
     required: &BTreeSet<u64>,
     ctx: &EvalContext,
@@ -149,6 +149,10 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
             let mut used = required.clone();
             plan.exprs().into_iter().for_each(|expr| collect_columns(expr, &mut used));
             plan.children_mut().into_iter().try_for_each(|child| prune(child, &used, ctx))?;
+        }
+        Logical::Generate(call) if call.is_optional && !required.contains(&call.columns[0].unique_id) => {
+            *plan = call.child.take();
+            return prune(plan, required, ctx);
         }
         Logical::Generate(generate) => {
             let mut used = required.clone();

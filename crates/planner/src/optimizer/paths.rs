@@ -4,7 +4,7 @@ use tidewater_catalog::{HandleKind, IndexInfo};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_plan::ScanColumn;
 use tidewater_plan::internal::{add_other_passes, may_match_two_passes};
-use tidewater_stats::{KeyRange, encode_values};
+use tidewater_stats::{ColumnStats, KeyRange, encode_values};
 use tidewater_types::FieldType;
 
 use super::access::BATCH_POINTS_MAX;
@@ -20,6 +20,9 @@ const NARROWED_RANGES_MAX: usize = 1024;
 
 /// A guess of new rows must leave an index cheaper than a scan of cached columns or of a replica.
 const NEW_ROWS_MAX: f64 = 500.0;
+
+/// Rows pass quickly through a state that none of them had, so it is narrower than a tenant or another large group.
+const UNSEEN_ROWS_MAX: f64 = 16.0;
 
 /// One way into a table, restricted by the conditions that its key can use.
 pub(crate) struct Path {
@@ -325,9 +328,12 @@ impl Optimizer<'_> {
         }
     }
 
-    /// Times and ids ascend, so a range beyond their analyzed values may hold one row or all that were added since.
-    /// Returns the geometric mean of one row and those with its prefix. Only the scan is priced by it: expecting
-    /// results that may not exist would make a `LIMIT` prefer a scan of the table in order.
+    /// The rows that the last range may have gained since the table was analyzed. Only the scan is priced by them:
+    /// expecting results that may not exist would make a `LIMIT` prefer a scan of the table in order.
+    ///
+    /// Times and ids ascend, so a range beyond their analyzed values may hold one row or all that were added since. It
+    /// gets the geometric mean of one row and those with its prefix. A state that no row had gets [`unseen_rows`] if
+    /// the scan locks, since it would otherwise beat every other index, even one that finds a single row.
     fn new_rows(
         &self,
         source: &DataSource,
@@ -337,29 +343,47 @@ impl Optimizer<'_> {
     ) -> Option<f64> {
         let last = std::slice::from_ref(ranges.last()?);
         let at = fixed_columns(last);
-        if last[0].low.get(at)?.is_null() {
-            return None;
-        }
         let id = |position: usize| match &key.get(position)?.0 {
             ScanColumn::Column(offset) => Some(source.table.info.columns.get(*offset)?.id),
             ScanColumn::RowId | ScanColumn::Partition => None,
         };
-        let (field_type, is_open) = (types.get(at)?, last[0].high.len() <= at);
-        if !(field_type.is_time() || (field_type.is_integer() && is_open)) {
+        let column = |position: usize| source.table_stats.columns.get(&id(position)?);
+        // Without a histogram, the statistics list all values of a column.
+        let listed = |position: usize| {
+            column(position).filter(|own| source.locks_ranges && own.histogram.buckets.is_empty())
+        };
+        let is_beyond = column(at).and_then(|own| self.reaches_beyond(own, last, at, types)) == Some(true);
+        if !is_beyond && (0..at).all(|position| listed(position).is_none()) {
             return None;
         }
-        let [_, highest] = source.table_stats.columns.get(&id(at)?)?.span()?;
         let stored = as_stored(last.into(), types, self.eval);
-        if !is_open && encode_values(&stored[0].high[at..], &types[at..]).ok()?.as_slice() <= highest {
-            return None;
-        }
         let all = source.stats.row_count.max(1.0);
-        let mut rows = all;
-        for (position, value) in stored[0].low[..at].iter().enumerate() {
+        let (mut rows, mut is_unseen) = (all, false);
+        for (position, (value, field_type)) in stored[0].low[..at].iter().zip(types).enumerate() {
             let point = [KeyRange::point(vec![value.clone()])];
-            rows *= source.stats.column_rows(id(position)?, &point, &types[position], false) / all;
+            let found = source.stats.column_rows(id(position)?, &point, field_type, false);
+            let unseen = listed(position).filter(|_| found <= 0.0).map(|own| unseen_rows(own, all));
+            is_unseen |= unseen.is_some();
+            rows *= unseen.unwrap_or(found) / all;
         }
-        Some(rows.sqrt().min(NEW_ROWS_MAX))
+        if is_beyond { Some(rows.sqrt().min(NEW_ROWS_MAX)) } else { is_unseen.then_some(rows) }
+    }
+
+    /// Whether the one range in `last` goes beyond the analyzed times or ids of the key's column `at`.
+    fn reaches_beyond(
+        &self,
+        column: &ColumnStats,
+        last: &[KeyRange],
+        at: usize,
+        types: &[FieldType],
+    ) -> Option<bool> {
+        let (field_type, is_open) = (types.get(at)?, last[0].high.len() <= at);
+        if last[0].low.get(at)?.is_null() || !(field_type.is_time() || (field_type.is_integer() && is_open)) {
+            return Some(false);
+        }
+        let [_, highest] = column.span()?;
+        let stored = as_stored(last.into(), types, self.eval);
+        Some(is_open || encode_values(&stored[0].high[at..], &types[at..]).ok()?.as_slice() > highest)
     }
 
     #[expect(clippy::too_many_arguments, reason = "all of them describe one path")]
@@ -408,6 +432,12 @@ impl Optimizer<'_> {
             .collect();
         source_selectivity(source, &used, &self.estimator) * stats.row_count
     }
+}
+
+/// The rows of a value that the statistics of a column do not list: an eighth of those of an average value. That is
+/// little for a column that names things, and too little for a scan of all rows to be cheaper than the index.
+fn unseen_rows(column: &ColumnStats, table_rows: f64) -> f64 {
+    (table_rows / column.ndv.max(1.0) / 8.0).min(UNSEEN_ROWS_MAX)
 }
 
 fn asks_for_null(condition: &Expr, column: &RangeColumn) -> bool {

@@ -260,12 +260,10 @@ impl Optimizer<'_> {
         }
         if source.locks_ranges && (!path.is_restricted || only_excludes_keys(source, path)) {
             cost += cost::table_lock(read * part, source.stats.pseudo);
-        } else if source.locks_ranges
-            && !source.stats.pseudo
-            && !matches!(reader.kind, ReaderKind::LookUp { .. })
-        {
+        } else if source.locks_ranges && !source.stats.pseudo {
             // A range can hold as many rows as its table, for example if there is only one tenant.
-            cost += cost::range_lock(read * part);
+            let fetched = if matches!(reader.kind, ReaderKind::LookUp { .. }) { reader.rows } else { 0.0 };
+            cost += cost::range_lock((read - fetched).max(0.0) * part);
         }
         if cost > bound {
             return Ok(None);

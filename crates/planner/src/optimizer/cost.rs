@@ -61,8 +61,8 @@ pub(crate) fn cache_misses(table_rows: f64) -> f64 {
 /// One request to a store.
 pub(crate) const REQUEST: f64 = 20.0;
 
-/// Locking the rows of a scan that fetches none by handle. Such a scan is so cheap that it would be preferred to an
-/// index that locks far fewer. As in MySQL, the index then wins up to a quarter or a third of the rows.
+/// Locking scanned keys for which no row is fetched by handle. They are so cheap that their scan would be preferred to
+/// one that locks far fewer. As in MySQL, an index then wins up to a quarter or a third of the rows.
 pub(crate) fn range_lock(rows: f64) -> f64 {
     rows * 3.0
 }

@@ -166,13 +166,10 @@ impl Binder<'_> {
 
     /// A cached plan depends on each variable that is looked up, so only tables with such an index ask for it.
     fn uses_invisible_indexes(&self, info: &TableInfo) -> bool {
-        info.indices.iter().any(|index| index.invisible) && self.has_switch(b"use_invisible_indexes=on")
-    }
-
-    /// Whether `optimizer_switch` contains this setting.
-    pub(super) fn has_switch(&self, setting: &[u8]) -> bool {
-        (self.cx.system_variable)(None, "optimizer_switch")
-            .is_some_and(|(flags, _)| flags.to_text().split(|byte| *byte == b',').any(|flag| flag == setting))
+        info.indices.iter().any(|index| index.invisible)
+            && (self.cx.system_variable)(None, "optimizer_switch").is_some_and(|(flags, _)| {
+                flags.to_text().split(|byte| *byte == b',').any(|flag| flag == b"use_invisible_indexes=on")
+            })
     }
 
     /// Looks up a table or view, and returns it with the name of its database.

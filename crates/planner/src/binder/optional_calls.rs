@@ -19,7 +19,7 @@ use crate::rules::prune;
 impl Binder<'_> {
     /// Decides which calls of a table with this query are made whether or not their columns are read.
     pub(super) fn classify_calls(&self, query: &ast::Query, bound: &mut Bound) -> Result<(), PlanError> {
-        if self.variables.calls_function && is_merged(query) && !self.has_switch(b"derived_merge=off") {
+        if self.variables.calls_function && is_merged(query) {
             make_listed_calls_optional(&mut bound.plan);
             return Ok(());
         }
@@ -42,14 +42,10 @@ impl Binder<'_> {
     /// MySQL merges no table of a statement that assigns a user variable.
     pub(crate) fn require_calls_beside_assignments(&self, plan: &mut Logical) {
         if self.variables.calls_function && self.variables.assigns_any() {
-            require_all_calls(plan);
+            let calls = optional_calls(plan);
+            require(plan, &calls);
         }
     }
-}
-
-pub(super) fn require_all_calls(plan: &mut Logical) {
-    let calls = optional_calls(plan);
-    require(plan, &calls);
 }
 
 /// The calls of a select list lie directly below its projection.

@@ -17,7 +17,6 @@ use super::from::From;
 use super::grouping::Grouping;
 use super::interleaved::sort_below_filter;
 use super::merged_digits::from_displayed;
-use super::optional_calls::require_all_calls;
 use super::query::at_position;
 use super::rollup::{Rollup, show_repeated_key};
 use super::select_list::{Item, ItemExpr, aliases_of, names_of, position_meant};
@@ -45,9 +44,6 @@ impl Binder<'_> {
         let (From { mut plan, scope }, sources) = self.bind_lockable_from(select, locks)?;
         if select.modifiers.straight_join {
             keep_join_order(&mut plan);
-        }
-        if select.hints.iter().any(|hint| hint.name == "no_merge") {
-            require_all_calls(&mut plan);
         }
         let mut env = Env { scope: Rc::new(scope), plan, ..Env::empty("where clause") };
         if carries_variables(select) {

@@ -98,7 +98,7 @@ async fn a_lookup_checks_only_the_written_rows_in_its_ranges() {
     let mut session = root(&open(Regions::One).await);
     let rows: Vec<_> = (0..100).map(|id| format!("({id}, {}, 'x')", id / 2)).collect();
     let fill = format!("BEGIN; INSERT INTO t VALUES {}", rows.join(", "));
-    must(&mut session, &format!("CREATE TABLE t (id INT PRIMARY KEY, a INT, s TEXT, KEY (a)); {fill}")).await;
+    must(&mut session, &format!("CREATE TABLE t (id INT PRIMARY KEY, a INT, s CHAR, KEY (a)); {fill}")).await;
     // Each row that is checked warns that its text is no number.
     for (condition, checked) in [("a = 7", "2"), ("id BETWEEN 4 AND 5", "2"), ("CONCAT(a) = 7", "100")] {
         let query = format!("SELECT COUNT(*) FROM t WHERE s + 0 = 0 AND {condition}");

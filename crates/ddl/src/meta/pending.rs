@@ -6,7 +6,8 @@ use tidewater_catalog::TableInfo;
 use tidewater_codec::{Key, TableId, meta_key, physical_key};
 use tidewater_types::ErrorCode;
 
-use super::{Meta, QUEUE, job_key, parse};
+use super::jobs::QUEUE;
+use super::{Meta, job_key, parse};
 use crate::error::{DdlError, outdated, reject};
 use crate::metadata_locks::Request;
 use crate::signals::Topic;

@@ -21,7 +21,9 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub struct InfoSchema {
     version: i64,
-    databases: Arc<BTreeMap<CiName, Arc<Database>>>,
+    databases: SharedMap<CiName, Arc<Database>>,
+    /// The key of each entry of `databases`.
+    database_names: SharedMap<DbId, CiName>,
     /// Each table with the name of its database. A write looks up every table that its transaction has touched.
     by_id: HashTrieMapSync<TableId, (CiName, Arc<TableInfo>), FixedState>,
     /// The tables with a foreign key to a table of this name, in whichever database.
@@ -45,7 +47,7 @@ pub struct InfoSchema {
 struct Database {
     info: Arc<DbInfo>,
     tables: SharedMap<CiName, Arc<TableInfo>>,
-    programs: Arc<BTreeMap<(ProgramKind, CiName), Arc<ProgramInfo>>>,
+    programs: SharedMap<(ProgramKind, CiName), Arc<ProgramInfo>>,
 }
 
 impl InfoSchema {
@@ -61,7 +63,7 @@ impl InfoSchema {
 
     /// The database with this id.
     pub fn database_by_id(&self, id: DbId) -> Option<&Arc<DbInfo>> {
-        self.databases.values().map(|database| &database.info).find(|info| info.id == id)
+        self.databases.get(self.database_names.get(&id)?).map(|database| &database.info)
     }
 
     /// All databases by name.
@@ -123,7 +125,13 @@ impl InfoSchema {
     /// All branches by name.
     #[doc(hidden)]
     pub fn branches(&self) -> impl Iterator<Item = (&Arc<DbInfo>, &Arc<Branch>)> {
-        self.databases().filter_map(|database| Some((database, self.branch(database.id)?)))
+        let mut branches: Vec<_> = self
+            .branches
+            .iter()
+            .filter_map(|(id, branch)| Some((self.database_by_id(*id)?, branch)))
+            .collect();
+        branches.sort_by_key(|&(database, _)| &database.name);
+        branches.into_iter()
     }
 
     /// Whether any table may be a materialized view.
@@ -217,7 +225,7 @@ fn lower(name: &str) -> Cow<'_, str> {
 
 /// Makes the next [`InfoSchema`] from a previous one.
 ///
-/// Only what is touched is copied: the map of databases, and one path in each map of tables.
+/// Only what is touched is copied: one path in each map of databases, tables and programs.
 #[derive(Clone, Debug, Default)]
 pub struct InfoSchemaBuilder {
     schema: InfoSchema,
@@ -239,14 +247,12 @@ impl InfoSchemaBuilder {
     /// A stored database replaces a virtual one of the same name until it is dropped. The virtual tables are then
     /// unlisted: [`InfoSchema::table`] finds those whose name no stored table has.
     pub fn put_database(&mut self, info: DbInfo) -> &mut Self {
-        let databases = Arc::make_mut(&mut self.schema.databases);
-        let old_name = databases.values().find(|old| old.info.id == info.id).map(|old| old.info.name.clone());
-        let (tables, programs) = old_name
-            .and_then(|name| databases.remove(&name))
-            .map(|old| (old.tables.clone(), Arc::clone(&old.programs)))
+        let (tables, programs) = self
+            .remove_database(info.id)
+            .map(|old| (old.tables.clone(), old.programs.clone()))
             .unwrap_or_default();
         let database = Arc::new(Database { info: Arc::new(info), tables, programs });
-        if let Some(replaced) = databases.insert(database.info.name.clone(), database)
+        if let Some(replaced) = self.insert_database(database)
             && replaced.info.is_virtual
         {
             self.schema.replaced.insert_mut(replaced.info.name.clone(), replaced);
@@ -256,15 +262,10 @@ impl InfoSchemaBuilder {
 
     /// Removes a database and its tables.
     pub fn drop_database(&mut self, id: DbId) -> &mut Self {
-        let databases = Arc::make_mut(&mut self.schema.databases);
-        let name = databases
-            .values()
-            .find(|database| database.info.id == id)
-            .map(|database| database.info.name.clone());
-        if let Some(database) = name.and_then(|name| databases.remove(&name)) {
+        if let Some(database) = self.remove_database(id) {
             let name = &database.info.name;
             if let Some(built_in) = self.schema.replaced.get(name).cloned() {
-                databases.insert(built_in.info.name.clone(), built_in);
+                self.insert_database(built_in);
                 self.schema.replaced.remove_mut(name);
             }
             for table in database.tables.values() {
@@ -280,11 +281,7 @@ impl InfoSchemaBuilder {
     pub fn put_table(&mut self, database: DbId, table: impl Into<Arc<TableInfo>>) -> &mut Self {
         let table = table.into();
         self.drop_table(table.id);
-        let databases = Arc::make_mut(&mut self.schema.databases);
-        let Some(entry) = databases.values_mut().find(|entry| entry.info.id == database) else {
-            return self;
-        };
-        let entry = Arc::make_mut(entry);
+        let Some(entry) = self.database_mut(database) else { return self };
         let name = entry.info.name.clone();
         let replaced = entry.tables.get(&table.name).map(|replaced| replaced.id);
         entry.tables.insert_mut(table.name.clone(), Arc::clone(&table));
@@ -324,14 +321,11 @@ impl InfoSchemaBuilder {
         key: (ProgramKind, CiName),
         program: Option<ProgramInfo>,
     ) -> &mut Self {
-        if let Some(entry) =
-            Arc::make_mut(&mut self.schema.databases).values_mut().find(|entry| entry.info.id == database)
-        {
-            let programs = Arc::make_mut(&mut Arc::make_mut(entry).programs);
+        if let Some(entry) = self.database_mut(database) {
             match program {
-                Some(program) => programs.insert(key, Arc::new(program)),
-                None => programs.remove(&key),
-            };
+                Some(program) => entry.programs.insert_mut(key, Arc::new(program)),
+                None => _ = entry.programs.remove_mut(&key),
+            }
         }
         self
     }
@@ -380,8 +374,7 @@ impl InfoSchemaBuilder {
         let Some((database, table)) = self.remove_id(id) else {
             return self;
         };
-        let databases = Arc::make_mut(&mut self.schema.databases);
-        if let Some(entry) = databases.get_mut(&database) {
+        if let Some(entry) = self.schema.databases.get_mut(&database) {
             let entry = Arc::make_mut(entry);
             if entry.tables.get(&table.name).is_some_and(|found| found.id == id) {
                 entry.tables.remove_mut(&table.name);
@@ -393,6 +386,28 @@ impl InfoSchemaBuilder {
     /// The finished snapshot.
     pub fn build(self, version: i64) -> InfoSchema {
         InfoSchema { version, ..self.schema }
+    }
+
+    /// Returns the database that had the name before.
+    fn insert_database(&mut self, database: Arc<Database>) -> Option<Arc<Database>> {
+        let name = database.info.name.clone();
+        let replaced = self.schema.databases.get(&name).map(|replaced| replaced.info.id);
+        let replaced = replaced.and_then(|id| self.remove_database(id));
+        self.schema.database_names.insert_mut(database.info.id, name.clone());
+        self.schema.databases.insert_mut(name, database);
+        replaced
+    }
+
+    fn remove_database(&mut self, id: DbId) -> Option<Arc<Database>> {
+        let database = Arc::clone(self.schema.databases.get(self.schema.database_names.get(&id)?)?);
+        self.schema.database_names.remove_mut(&id);
+        self.schema.databases.remove_mut(&database.info.name);
+        Some(database)
+    }
+
+    fn database_mut(&mut self, id: DbId) -> Option<&mut Database> {
+        let name = self.schema.database_names.get(&id)?;
+        self.schema.databases.get_mut(name).map(Arc::make_mut)
     }
 
     fn remove_id(&mut self, id: TableId) -> Option<(CiName, Arc<TableInfo>)> {
@@ -445,6 +460,22 @@ mod tests {
     }
 
     #[test]
+    fn a_change_does_not_copy_the_entries_of_other_databases() {
+        let mut builder = InfoSchemaBuilder::from_schema(&sample());
+        for id in 100..200 {
+            builder.put_database(DbInfo::new(DbId(id), format!("tenant{id}").as_str()));
+        }
+        let old = builder.build(8);
+        let mut builder = InfoSchemaBuilder::from_schema(&old);
+        builder.put_database(DbInfo::new(DbId(200), "tenant200")).drop_database(DbId(150));
+        builder.put_table(DbId(2), TableInfo::new(TableId(12), "new")).drop_table(TableId(10));
+        let new = builder.build(9);
+        assert_eq!(old.databases.values().filter(|database| Arc::strong_count(database) > 1).count(), 0);
+        assert_eq!((new.databases().count(), new.database_names.size()), (102, 102));
+        assert!(old.database_by_id(DbId(150)).is_some() && new.database_by_id(DbId(150)).is_none());
+    }
+
+    #[test]
     fn a_columnar_replica_follows_its_table() {
         let mut builder = InfoSchemaBuilder::from_schema(&sample());
         builder.set_columnar_replica(TableId(10), Some(ColumnarReplica::new(2)));
@@ -477,11 +508,13 @@ mod tests {
         assert_eq!(schema.table("sys", "version").unwrap().id, TableId(20));
         assert_eq!(schema.table("sys", "session").unwrap().id, TableId(11));
         assert_eq!(schema.tables("sys").count(), 1);
+        assert!(schema.database_by_id(DbId(1)).is_none());
 
         builder.drop_database(DbId(2));
         let schema = builder.build(2);
         assert_eq!(schema.table("sys", "version").unwrap().id, TableId(10));
         assert_eq!(schema.tables("sys").count(), 2);
+        assert!(schema.database_by_id(DbId(1)).is_some() && schema.database_by_id(DbId(2)).is_none());
     }
 
     #[test]

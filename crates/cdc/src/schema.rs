@@ -54,9 +54,6 @@ impl Schema {
         if new.version() == old.version() {
             return Ok(Vec::new());
         }
-        for database in old.databases().filter(|database| new.database_by_id(database.id).is_none()) {
-            changed.extend(old.tables(database.name.lower()).map(|table| table.id));
-        }
         changed.sort_unstable();
         changed.dedup();
         let is_rebuilding =

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use tidewater_catalog::{InfoSchema, InfoSchemaBuilder};
-use tidewater_codec::{StartTs, TableId};
+use tidewater_codec::{DbId, StartTs, TableId};
 use tidewater_txn::Transaction;
 use tokio::sync::watch;
 
@@ -127,7 +127,11 @@ impl SchemaCache {
                 for id in diff.databases {
                     match meta.database(id).await? {
                         Some(database) => builder.put_database(database),
-                        None => builder.drop_database(id),
+                        None => {
+                            // The diff does not list them.
+                            changed.extend(tables_in(&old, id));
+                            builder.drop_database(id)
+                        }
                     };
                     builder.set_branch(id, meta.branch(id).await?);
                 }
@@ -168,6 +172,11 @@ impl SchemaCache {
         self.changes.send_replace(());
         newer.changed
     }
+}
+
+fn tables_in(schema: &InfoSchema, database: DbId) -> Vec<TableId> {
+    let Some(database) = schema.database_by_id(database) else { return Vec::new() };
+    schema.tables(database.name.lower()).map(|table| table.id).collect()
 }
 
 fn push<T>(kept: &mut VecDeque<T>, newest: T) {

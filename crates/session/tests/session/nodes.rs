@@ -733,3 +733,20 @@ fn each_node_knows_where_the_others_are() {
         one.database.close().await;
     });
 }
+
+#[test]
+fn every_node_forgets_the_counters_of_a_dropped_database() {
+    simulate(7, async {
+        let cluster = Cluster::new(7, calm()).await;
+        let nodes = [cluster.sql(1).await, cluster.sql(2).await];
+        must(&mut nodes[0].session(), "CREATE DATABASE d; CREATE TABLE d.t (a INT)").await;
+        let schema = nodes[0].database.info_schema();
+        let (database, table) = (schema.database("d").unwrap().id, schema.table("d", "t").unwrap().id);
+        let counters = nodes.each_ref().map(|node| {
+            node.database.services().auto_ids.counter(database, table, tidewater_table::AutoIdKind::RowId)
+        });
+        assert_eq!(counters.each_ref().map(Arc::strong_count), [2, 2]);
+        must(&mut nodes[0].session(), "DROP DATABASE d").await;
+        assert_eq!(counters.each_ref().map(Arc::strong_count), [1, 1]);
+    });
+}

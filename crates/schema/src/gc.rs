@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use tidewater_catalog::TableInfo;
 use tidewater_codec::{Key, PhysicalTableId, StartTs, TableId, TimeStamp, physical_key};
 use tidewater_ddl::internal::current_pins;
@@ -18,6 +18,12 @@ use tokio::time::Instant;
 
 /// Shortest time between two rounds.
 const INTERVAL_SECS_MIN: u64 = 10;
+
+/// The number of destroyed ranges whose records one transaction removes.
+const RANGES_BATCH: usize = 256;
+
+/// The number of ranges that are destroyed at the same time, so that they share the stores' synced writes.
+const DESTROYED_AT_ONCE: usize = 16;
 
 /// The number of tables whose statistics one statement deletes.
 const STATISTICS_BATCH: usize = 256;
@@ -128,18 +134,20 @@ async fn round(services: &Services, collection: Collection) -> Result<Vec<Delete
     // Destroying the table of a branch releases its pin, which may have kept another range.
     loop {
         let pin_count = pins.len();
-        for (key, range) in std::mem::take(&mut waiting) {
-            let doomed = Key::new(range.start.clone())..Key::new(range.end.clone());
-            let table = physical_key::table_of(&range.start);
-            if pins.iter().any(|pin| Some(pin.base) == table && pin.needs(&doomed)) {
-                waiting.push((key, range));
-                continue;
-            }
-            let whole = table.filter(|table| physical_key::table_range(*table) == doomed);
-            let own = pins.iter().position(|pin| Some(pin.holder) == whole).map(|at| pins.swap_remove(at));
-            destroy(services, key, doomed, own.as_ref().map(|pin| pin.holder)).await?;
-            destroyed.push(range);
+        let mut due: Vec<_> = waiting
+            .extract_if(.., |(_, range)| {
+                let (table, keys) = (physical_key::table_of(&range.start), keys_of(range));
+                !pins.iter().any(|pin| Some(pin.base) == table && pin.needs(&keys))
+            })
+            .collect();
+        due.sort_by_cached_key(|(_, range)| range.start.clone());
+        for batch in due.chunks(RANGES_BATCH) {
+            let whole: Vec<_> = batch.iter().filter_map(|(_, range)| whole_table(range)).collect();
+            let holders =
+                pins.extract_if(.., |pin| whole.contains(&pin.holder)).map(|pin| pin.holder).collect();
+            destroy(services, batch, holders).await?;
         }
+        destroyed.extend(due.into_iter().map(|(_, range)| range));
         if pins.len() == pin_count {
             break;
         }
@@ -148,27 +156,56 @@ async fn round(services: &Services, collection: Collection) -> Result<Vec<Delete
     Ok(destroyed)
 }
 
-/// Removes a range, and then its record together with the pin that its table held.
+/// Removes ranges, which are in key order, and then their records together with the pins that their tables held.
 async fn destroy(
     services: &Services,
-    record: Key,
-    range: Range<Key>,
-    holder: Option<PhysicalTableId>,
+    batch: &[(Key, DeleteRange)],
+    holders: Vec<PhysicalTableId>,
 ) -> Result<(), SqlError> {
-    services.client.destroy_range(range).await.map_err(|error| from_txn(&error))?;
+    let ranges = coalesced(batch);
+    for group in ranges.chunks(DESTROYED_AT_ONCE) {
+        let requests: Vec<_> =
+            group.iter().map(|range| services.client.destroy_range(range.clone())).collect();
+        for result in join_all(requests).await {
+            result.map_err(|error| from_txn(&error))?;
+        }
+    }
+    let records: Vec<Key> = batch.iter().map(|(record, _)| record.clone()).collect();
     services
         .ddl
         .with_meta(move |meta| {
-            let record = record.clone();
+            let (records, holders) = (records.clone(), holders.clone());
             Box::pin(async move {
-                holder.map_or(Ok(()), |holder| meta.remove_pin(holder))?;
-                meta.forget_delete_range(record)
+                holders.into_iter().try_for_each(|holder| meta.remove_pin(holder))?;
+                records.into_iter().try_for_each(|record| meta.forget_delete_range(record))
             })
         })
         .await
         .map_err(from_ddl)?;
-    metrics::counter!("tidewater_gc_ranges_destroyed_total").increment(1);
+    metrics::counter!("tidewater_gc_ranges_destroyed_total").increment(batch.len() as u64);
     Ok(())
+}
+
+/// Joins the ranges that touch, as those of a table's partitions do. Each range leaves tombstones that slow all reads.
+fn coalesced(sorted: &[(Key, DeleteRange)]) -> Vec<Range<Key>> {
+    let mut ranges: Vec<_> = sorted.iter().map(|(_, range)| keys_of(range)).collect();
+    ranges.dedup_by(|next, previous| {
+        let touches = next.start == previous.end;
+        if touches {
+            previous.end = std::mem::take(&mut next.end);
+        }
+        touches
+    });
+    ranges
+}
+
+fn keys_of(range: &DeleteRange) -> Range<Key> {
+    Key::new(range.start.clone())..Key::new(range.end.clone())
+}
+
+/// The table or partition of which a range covers all keys.
+fn whole_table(range: &DeleteRange) -> Option<PhysicalTableId> {
+    physical_key::table_of(&range.start).filter(|table| physical_key::table_range(*table) == keys_of(range))
 }
 
 /// Deletes the statistics of the tables that were dropped or truncated before the safe point. FLASHBACK can restore

@@ -14,7 +14,7 @@
 //! since others may be about to do the same.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashSet, VecDeque},
     sync::{
         Arc, Weak,
         atomic::{AtomicUsize, Ordering},
@@ -62,8 +62,8 @@ pub(crate) struct Consistency {
     waiting: AtomicUsize,
     /// Replicas here that were found to differ.
     mismatches: AtomicUsize,
-    /// What was removed on this store alone lately.
-    destroyed: Mutex<Vec<Destroyed>>,
+    /// What was removed on this store alone lately, oldest first.
+    destroyed: Mutex<VecDeque<Destroyed>>,
 }
 
 /// A range of engine keys that was removed.
@@ -88,8 +88,9 @@ impl Consistency {
     /// Notes that a range is removed here, whatever others do.
     pub(crate) fn note_destroyed(&self, lower: &[u8], upper: &[u8]) {
         let mut destroyed = self.destroyed.lock();
-        destroyed.retain(|each| each.when.elapsed() < UNSETTLED);
-        destroyed.push(Destroyed { lower: lower.to_vec(), upper: upper.to_vec(), when: Instant::now() });
+        let expired = destroyed.partition_point(|each| each.when.elapsed() >= UNSETTLED);
+        destroyed.drain(..expired);
+        destroyed.push_back(Destroyed { lower: lower.to_vec(), upper: upper.to_vec(), when: Instant::now() });
     }
 
     fn is_settled(&self, region: &Region) -> bool {

@@ -4,6 +4,8 @@
 const PREFIX_BYTES: usize = 11;
 /// A prime, because the prefix has constant bytes.
 const BITS: usize = 4093;
+/// A range of more tables is assumed to contain entries.
+const TABLES_TESTED_MAX: u128 = 256;
 
 /// May contain tables that were never added.
 #[derive(Clone)]
@@ -24,7 +26,8 @@ impl TableSet {
     /// Whether a key that was added may lie between these bounds.
     pub(super) fn may_overlap(&self, lower: &[u8], upper: &[u8]) -> bool {
         let (first, last) = (prefix(lower), prefix(upper));
-        last.abs_diff(first) > 1 || (first..=last).map(position).any(|(word, mask)| self.0[word] & mask != 0)
+        last.abs_diff(first) > TABLES_TESTED_MAX
+            || (first..=last).map(position).any(|(word, mask)| self.0[word] & mask != 0)
     }
 }
 
@@ -47,17 +50,19 @@ mod tests {
 
     #[test]
     fn only_the_ranges_of_other_tables_are_excluded() {
-        let overlaps = |tables: &TableSet, id| {
-            let range = physical_key::table_range(PhysicalTableId(id));
-            let (lower, upper) = data_range(range.start.as_bytes(), range.end.as_bytes());
+        let overlaps = |tables: &TableSet, ids: [i64; 2]| {
+            let [first, last] = ids.map(|id| physical_key::table_range(PhysicalTableId(id)));
+            let (lower, upper) = data_range(first.start.as_bytes(), last.end.as_bytes());
             tables.may_overlap(&lower, &upper)
         };
         for id in 1..600 {
             let (mut tables, key) =
                 (TableSet::default(), physical_key::row_key(PhysicalTableId(id), &Handle::Int(id)));
             tables.add(DataKey::from_raw(key.as_bytes()).as_bytes());
-            assert!(overlaps(&tables, id) && tables.may_overlap(b"z", b"{"), "{id}");
-            assert!(id % 256 == 254 || !overlaps(&tables, id + 1), "{id}");
+            assert!(overlaps(&tables, [id, id]) && tables.may_overlap(b"z", b"{"), "{id}");
+            assert!(id % 256 == 254 || !overlaps(&tables, [id + 1, id + 1]), "{id}");
+            assert!(overlaps(&tables, [id - 1, id + 9]), "{id}");
+            assert!(id % 256 > 240 || !overlaps(&tables, [id + 1, id + 9]), "{id}");
         }
     }
 }

@@ -1,7 +1,13 @@
 //! Garbage collection and reads of the past, with one SQL node and with two.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use async_trait::async_trait;
+use tidewater_ddl::Meta;
+use tidewater_proto::{StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError};
+use tidewater_txn::{TxnConfig, TxnOptions};
 use tokio::time::sleep;
 
 use crate::harness::{Answer, run};
@@ -147,5 +153,55 @@ fn the_statistics_of_a_dropped_table_last_as_long_as_its_rows() {
         let analyzed = "SELECT table_name FROM information_schema.tables WHERE table_rows = 1
             AND table_schema = 'test' ORDER BY 1";
         assert_eq!(values(&mut session, analyzed).await, "kept restored");
+    });
+}
+
+/// Counts the requests to destroy a range.
+struct Counting<T: ?Sized>(Arc<T>, Arc<AtomicUsize>);
+
+#[async_trait]
+impl StoreConnector for Counting<dyn StoreConnector> {
+    async fn connect(&self, address: &str) -> Result<Arc<dyn StoreService>, TransportError> {
+        Ok(Arc::new(Counting(self.0.connect(address).await?, Arc::clone(&self.1))))
+    }
+}
+
+#[async_trait]
+impl StoreService for Counting<dyn StoreService> {
+    async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError> {
+        let destroys = matches!(request, StoreRequest::UnsafeDestroyRange(_));
+        self.1.fetch_add(usize::from(destroys), Ordering::Relaxed);
+        self.0.call(request).await
+    }
+}
+
+#[test]
+fn the_partitions_of_a_dropped_table_are_destroyed_together() {
+    simulate(1, async {
+        let (cluster, _) = open(0).await;
+        let requests = Arc::<AtomicUsize>::default();
+        let wrap = |inner: Arc<dyn StoreConnector>| -> Arc<dyn StoreConnector> {
+            Arc::new(Counting(inner, Arc::clone(&requests)))
+        };
+        let node = cluster.sql_behind(1, TxnConfig::default(), wrap).await;
+        let mut session = node.session();
+        let partitions: Vec<_> = (0..40).map(|n| format!("PARTITION p{n} VALUES IN ({n})")).collect();
+        let rows: Vec<_> = (0..40).map(|n| format!("({n})")).collect();
+        must(
+            &mut session,
+            &format!("CREATE TABLE t (a INT) PARTITION BY LIST (a) ({})", partitions.join(", ")),
+        )
+        .await;
+        must(&mut session, &format!("INSERT INTO t VALUES {}", rows.join(", "))).await;
+        let dropped: Vec<_> = (1..39).filter(|n| *n != 20).map(|n| format!("p{n}")).collect();
+        must(&mut session, &format!("ALTER TABLE t DROP PARTITION {}", dropped.join(", "))).await;
+        sleep(SOME_ROUNDS).await;
+        assert_eq!(values(&mut session, "SELECT a FROM t ORDER BY a").await, "0 20 39");
+        // A run also ends where the last byte of the IDs wraps around.
+        let requests = requests.load(Ordering::Relaxed);
+        assert!((2..=3).contains(&requests), "{requests} requests");
+        let client = cluster.client();
+        let mut txn = client.begin(TxnOptions::default()).await.unwrap();
+        assert!(Meta::new(&mut txn).delete_ranges().await.unwrap().is_empty());
     });
 }

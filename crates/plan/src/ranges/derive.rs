@@ -9,7 +9,7 @@ use tidewater_stats::KeyRange;
 use tidewater_types::{Datum, FieldType, TypeCode};
 
 use super::RangeColumn;
-use super::condition::{listed, points, restrict};
+use super::condition::{is_column, listed, points, restrict};
 use super::interval::{Bound, Interval, intersect_all};
 
 /// More ranges than this are not made from one set of conditions: a further column is left to the filter.
@@ -47,6 +47,9 @@ impl Derived {
 
 /// The ranges of a key of `columns` that `conditions` leave.
 pub fn derive(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -> Derived {
+    if let Some(derived) = derive_listed_rows(columns, conditions, ctx) {
+        return derived;
+    }
     let derived = derive_conjunction(columns, conditions, ctx);
     if !derived.is_full() {
         return narrow_by_alternatives(derived, columns, conditions, ctx);
@@ -61,6 +64,53 @@ pub fn derive(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -
         }
     }
     derived
+}
+
+/// The ranges of each row of a list such as `(a, b) IN ((1, 2), (3, 4))`. Column by column, all combinations of its
+/// values would be read and locked. The list remains a filter.
+fn derive_listed_rows(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -> Option<Derived> {
+    if columns.len() < 2 {
+        return None;
+    }
+    let reads = |condition: &Expr, column: &RangeColumn| condition.contains(&|part| is_column(part, column));
+    let is_row = |row: &Expr| {
+        row.as_call("and").is_some()
+            && row.operands("and").iter().all(|part| part.as_call("eq").is_some())
+            && columns.iter().filter(|column| reads(row, column)).count() > 1
+    };
+    let is_list = |own: &Expr| own.as_call("or").is_some() && own.operands("or").into_iter().all(is_row);
+    let list = conditions.iter().position(is_list)?;
+    let reads_key = |at: usize| columns.iter().any(|column| reads(&conditions[at], column));
+    let others: Vec<usize> = (0..conditions.len()).filter(|at| *at != list && reads_key(*at)).collect();
+    // They are evaluated again for each row, so they must be cheap and raise no warning.
+    let is_plain = |own: &Expr| {
+        own.as_call("eq").is_some_and(|call| !call.args.iter().any(|arg| matches!(arg, Expr::Function(_))))
+    };
+    if !others.iter().all(|at| is_plain(&conditions[*at])) {
+        return None;
+    }
+    let mut used = vec![false; conditions.len()];
+    let mut exact: Vec<bool> = (0..conditions.len()).map(|at| others.contains(&at)).collect();
+    let (mut ranges, mut point_columns) = (Vec::new(), columns.len());
+    for row in conditions[list].operands("or") {
+        let conjuncts: Vec<Expr> =
+            others.iter().map(|at| &conditions[*at]).chain(row.operands("and")).cloned().collect();
+        let derived = derive_conjunction(columns, &conjuncts, ctx);
+        if derived.is_full() {
+            return None;
+        }
+        used[list] |= derived.used[others.len()..].contains(&true);
+        for (position, at) in others.iter().enumerate() {
+            used[*at] |= derived.used[position];
+            exact[*at] &= derived.exact[position] || derived.ranges.is_empty();
+        }
+        if !derived.ranges.is_empty() {
+            point_columns = point_columns.min(derived.point_columns);
+        }
+        ranges.extend(derived.ranges);
+    }
+    let derived = Derived { ranges: sorted(ranges, columns), used, exact, point_columns };
+    (!derived.is_full()).then_some(derived)
 }
 
 /// `a > 1 OR (a = 1 AND b >= 5)` is how keyset pagination and chunking tools resume a scan. Column by column it only

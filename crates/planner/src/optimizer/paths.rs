@@ -308,7 +308,15 @@ impl Optimizer<'_> {
                 || (is_equal(column, &used) && !has_two_keys(column))
         };
         let fixed_columns = equal_columns + columns[equal_columns..].iter().take_while(has_one_key).count();
-        let points = is_unique.then(|| deferred_points(source, &shape, width)).flatten();
+        let mut points = is_unique.then(|| deferred_points(source, &shape, width)).flatten();
+        let mut exact = shape.exact;
+        if is_unique
+            && points.is_none()
+            && let Some(keys) = listed_keys(source, &columns, width, self.eval)
+        {
+            points = Some(keys);
+            exact.clear();
+        }
         Path {
             index,
             key,
@@ -323,7 +331,7 @@ impl Optimizer<'_> {
             rows: if is_restricted { rows } else { all },
             fixed_columns,
             points,
-            exact: shape.exact,
+            exact,
             is_restricted,
         }
     }
@@ -464,6 +472,35 @@ fn deferred_points(source: &DataSource, shape: &Shape, width: usize) -> Option<V
     let items = &used.find_map(|at| source.conditions[at].as_call("in"))?.args[1..];
     let key = |item: &Expr| shape.values.iter().chain([item]).cloned().collect();
     (items.len() <= BATCH_POINTS_MAX).then(|| items.iter().map(key).collect())
+}
+
+/// The keys of a unique index of `width` columns, if each alternative of an OR names one, as those of
+/// `(a, b) IN ((?, ?), (?, ?))` do. All conditions must be checked again.
+fn listed_keys(
+    source: &DataSource,
+    columns: &[RangeColumn],
+    width: usize,
+    eval: &EvalContext,
+) -> Option<Vec<Vec<Expr>>> {
+    let has_two_keys = |column: &RangeColumn| may_match_two_passes(column, eval);
+    if source.table.partitions.is_some() || columns.iter().any(has_two_keys) {
+        return None;
+    }
+    let key_of_row = |row: &Expr| {
+        let own = row.operands("and");
+        let equalities = source.conditions.iter().filter(|condition| condition.as_call("eq").is_some());
+        let conjuncts: Vec<Expr> = own.iter().copied().chain(equalities).cloned().collect();
+        let shape = shape(columns, &conjuncts);
+        let is_key = shape.equal_columns == width && shape.used == shape.exact;
+        (is_key && shape.used[..own.len()].contains(&true)).then_some(shape.values)
+    };
+    let is_list = |condition: &&Expr| condition.as_call("or").is_some() && !condition.is_correlated();
+    source.conditions.iter().filter(is_list).find_map(|list| {
+        let rows = Some(list.operands("or")).filter(|rows| rows.len() <= BATCH_POINTS_MAX)?;
+        let keys: Vec<Vec<Expr>> = rows.into_iter().map(key_of_row).collect::<Option<_>>()?;
+        // The reader expects keys that are all literals to be sorted.
+        keys.iter().flatten().any(|value| !matches!(value, Expr::Literal { .. })).then_some(keys)
+    })
 }
 
 /// Whether literals may restrict a path further than parameters do, as in `? IS NULL OR a = ?`.

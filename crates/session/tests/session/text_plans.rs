@@ -290,6 +290,58 @@ async fn computed_and_binary_values_do_not_prevent_caching() {
 }
 
 #[tokio::test]
+async fn a_list_of_rows_reads_only_its_keys() {
+    let database = open(Regions::One).await;
+    let (cached, planned) = (&mut root(&database), &mut root(&database));
+    let setup = "CREATE TABLE t (a INT, b VARCHAR(3), c INT UNSIGNED, PRIMARY KEY (a, b), UNIQUE (c, b))
+            COLLATE utf8mb4_general_ci;
+        INSERT INTO t VALUES (1, 'a', 1), (1, 'b', 1), (2, 'a', 2), (2, 'b', 2), (-1, 'a', 0), (3, 'b', NULL)";
+    run(cached, &format!("{setup}; SET tidb_enable_non_prepared_plan_cache = ON")).await.unwrap();
+    run(planned, "SET tidewater_cache_repeated_statements = OFF, tidb_enable_prepared_plan_cache = OFF")
+        .await
+        .unwrap();
+    let plan = value(planned, "EXPLAIN SELECT * FROM t WHERE (a, b) IN ((1, 'a'), (2, 'b'), (3, 'c'))").await;
+    assert!(plan.contains("Batch_Point_Get_1 3.00"), "{plan}");
+    for condition in [
+        "(a, b) IN ((?, ?), (?, ?))",
+        "(c, b) IN ((?, ?), (?, ?))",
+        "a = 1 AND (a, b) IN ((?, ?), (?, ?))",
+        "a > 1 AND (a, b) IN ((?, ?), (?, ?))",
+        "a = ? AND b = ? OR a = ? AND b = ?",
+        "(a, b) NOT IN ((?, ?), (?, ?))",
+    ] {
+        let query = format!("SELECT * FROM t WHERE {condition} ORDER BY a, b");
+        let unindexed = query.replace("FROM t", "FROM (SELECT * FROM t LIMIT 9) AS t");
+        let text = |query: &str, values: [&str; 4]| {
+            values.iter().fold(query.to_owned(), |sql, value| sql.replacen('?', value, 1))
+        };
+        let prepared = |[a, b, c, d]: [&str; 4]| {
+            let set = format!("SET @a = {a}, @b = {b}, @c = {c}, @d = {d}");
+            format!("PREPARE s FROM '{query}'; {set}; EXECUTE s USING @a, @b, @c, @d")
+        };
+        for values in [
+            ["2", "'b'", "1", "'a'"],
+            ["1", "'A'", "1", "'a '"],
+            ["-1", "'a'", "2", "'abcd'"],
+            ["4294967297", "'a'", "3", "'b'"],
+            ["'2'", "'a'", "1.0", "'b'"],
+            ["1.5", "'a'", "2e0", "'b'"],
+            ["NULL", "'b'", "2", "NULL"],
+        ] {
+            let expected = value(planned, &text(&unindexed, values)).await;
+            for sql in [text(&query, values), prepared(values)] {
+                assert_eq!(value(planned, &sql).await, expected, "{sql}");
+                assert_eq!(value(cached, &sql).await, expected, "{sql}");
+            }
+        }
+        if condition.starts_with("(a, b) IN") {
+            let values = ["2", "'a'", "3", "'b'"];
+            assert!(is_cached(cached, &prepared(values)).await);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_cached_recursive_query_follows_the_recursion_limit() {
     let session = &mut root(&open(Regions::One).await);
     let query =

@@ -29,7 +29,10 @@ impl Optimizer<'_> {
         required: &Required,
     ) -> Result<Task, PlanError> {
         let (groups, hint) = (self.estimator.rows(plan), agg.child.streams());
-        let hashed = self.best(&agg.child, &Required::none())?;
+        let hashed = match self.counted_entries(agg) {
+            Some(entries) => entries,
+            None => self.best(&agg.child, &Required::none())?,
+        };
         let is_in_workers = hashed.spread.is_open();
         let mut hashed = self.group(hashed, agg, groups, plan.schema());
         if is_in_workers && let Some(together) = exchanged_by(&hashed) {

@@ -6,12 +6,14 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::ScanColumn;
 use tidewater_types::{Datum, FieldType};
 
-use super::Optimizer;
+use super::access::index_reader;
 use super::paths::Path;
+use super::reader::Task;
+use super::{Optimizer, cost};
 use crate::PlanError;
 use crate::estimate::FOUND_SHARE;
-use crate::expr_tools::{as_call, call, disjunction};
-use crate::logical::DataSource;
+use crate::expr_tools::{as_call, call, column_ids, disjunction};
+use crate::logical::{Aggregation, DataSource, Logical};
 use crate::ranges::{RangeColumn, Ranges, derive};
 
 impl Optimizer<'_> {
@@ -73,6 +75,39 @@ impl Optimizer<'_> {
         })
     }
 
+    /// The index entries of a word, as the input of an aggregation that only counts the rows with that word. Each such
+    /// row has exactly one entry, so no row is read.
+    pub(super) fn counted_entries(&self, agg: &Aggregation) -> Option<Task> {
+        let Logical::DataSource(source) = &agg.child else { return None };
+        let [condition] = &source.conditions[..] else { return None };
+        let args = &condition.as_call("fulltext_match")?.args;
+        let mut inputs = agg.aggregates.iter().flat_map(|(call, _)| call.inputs());
+        let only_counts = agg.group_by.is_empty() && inputs.all(|input| column_ids(input).is_empty());
+        // Locks and the transaction's own writes need the rows.
+        let needs_rows = source.dirty || source.locks_ranges || source.lock.is_some() || source.is_sample;
+        let is_plain = source.storage.allows_rows && source.table.partitions.is_none();
+        if !only_counts || needs_rows || !is_plain || !is_one_word(args) {
+            return None;
+        }
+        // An index on more columns also has the rows in which only the others have the word.
+        let searched = column_ids(condition);
+        let has_same_columns = |index: &IndexInfo| {
+            index.fulltext.is_some()
+                && source
+                    .table
+                    .info
+                    .index_by_id(index.id)
+                    .is_some_and(|whole| whole.columns.len() == searched.len())
+        };
+        let path = self.paths(source).into_iter().find(|path| {
+            path.index.as_ref().is_some_and(has_same_columns)
+                && matches!(&path.ranges, Ranges::Static(ranges) if ranges.len() == 1 && ranges[0].is_point())
+        })?;
+        let reader = index_reader(source, &path, &source.handle_columns(), false, false);
+        let cost = cost::scan(reader.rows, reader.width) + cost::seek(1.0) + cost::REQUEST;
+        Some(Task::reader(reader, cost))
+    }
+
     /// The condition on the words of the index.
     fn holds_term(&self, word: &ColumnRef, term: &Term) -> Result<Expr, PlanError> {
         let compare = |name, text: &str| {
@@ -88,4 +123,14 @@ impl Optimizer<'_> {
         let last = if word.field_type.charset().max_bytes() == 4 { char::MAX } else { '\u{ffff}' };
         call("and", vec![from, compare("le", &format!("{}{last}", term.word))?], self.eval)
     }
+}
+
+/// Whether the search with these arguments consists of one whole word.
+fn is_one_word(args: &[Expr]) -> bool {
+    let (Ok(search), [Expr::Literal { value: Datum::Bytes(text), .. }, ..]) =
+        (Search::of_arguments(args), args)
+    else {
+        return false;
+    };
+    matches!(search.terms(), [term] if term.word.as_bytes() == text.as_slice())
 }

@@ -276,3 +276,42 @@ async fn an_index_on_an_expression_gives_its_order() {
         assert_eq!(plan.contains("keep order:true") && !plan.contains("TopN"), is_sorted, "{plan}");
     }
 }
+
+#[tokio::test]
+async fn the_rows_with_a_word_are_counted_by_their_index_entries() {
+    let mut session = root(&open(Regions::One).await);
+    for (key, collation, counts) in [
+        ("id INT PRIMARY KEY", "utf8mb4_0900_ai_ci", ["3", "2", "0", "2"]),
+        ("id VARCHAR(9) PRIMARY KEY", "utf8mb4_general_ci", ["3", "2", "0", "2"]),
+        ("id INT", "utf8mb4_bin", ["2", "1", "0", "1"]),
+    ] {
+        let table = format!(
+            "DROP TABLE IF EXISTS d;
+            CREATE TABLE d ({key}, a VARCHAR(40), b TEXT, FULLTEXT (a, b), FULLTEXT (a)) COLLATE {collation};
+            INSERT INTO d VALUES (1, 'tide, tide', 'Tide café'), (2, NULL, 'low tide'), (3, 'TIDE', 'cafe'),
+                (4, 'tides', NULL), (5, 'tide', NULL);
+            DELETE FROM d WHERE id = '5'"
+        );
+        must(&mut session, &table).await;
+        let searches = [("a, b", "tide"), ("b, a", "cafe"), ("a, b", "ebb"), ("a", "tide")];
+        for ((columns, word), count) in searches.into_iter().zip(counts) {
+            let sql = format!("SELECT COUNT(*) FROM d WHERE MATCH ({columns}) AGAINST ('{word}')");
+            assert_eq!(values(&mut session, &sql).await, count, "{collation}: {sql}");
+            let plan = values(&mut session, &format!("EXPLAIN {sql}")).await;
+            assert!(!plan.contains("IndexLookUp"), "{sql}: {plan}");
+        }
+    }
+    let count = |search: &str| format!("SELECT COUNT(*) FROM d WHERE MATCH (a, b) AGAINST ({search})");
+    for (search, expected) in [
+        ("'tide low'", "2"),
+        ("'tide*' IN BOOLEAN MODE", "3"),
+        ("'-tide' IN BOOLEAN MODE", "0"),
+        ("'\"tide tide\"' IN BOOLEAN MODE", "1"),
+    ] {
+        assert_eq!(values(&mut session, &count(search)).await, expected, "{search}");
+    }
+    let ranked = "EXPLAIN SELECT id FROM d WHERE MATCH (a, b) AGAINST ('low tide')";
+    assert_eq!(values(&mut session, ranked).await.matches("IndexLookUp").count(), 1);
+    must(&mut session, "BEGIN; INSERT INTO d VALUES (6, 'tide', NULL)").await;
+    assert_eq!(values(&mut session, &count("'tide'")).await, "3");
+}

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tidewater_plan::*;
 
+use super::access::scan_direction;
 use super::reader::{Node, Task};
 use super::{Optimizer, Required, base, bind_items, can_order, cost, union};
 use crate::PlanError;
@@ -14,6 +15,8 @@ use crate::logical::{DataSource, Logical};
 const PRESORTED_MAX: usize = 3;
 /// The most partitions that each get a reader of their own.
 const ORDERED_PARTITIONS_MAX: usize = 128;
+/// Starting such a reader costs about as much as sorting this many rows.
+const PARTITION_READER_ROWS: f64 = 100.0;
 
 /// How much more a read that stops at a limit may cost than sorting all rows.
 ///
@@ -87,7 +90,11 @@ impl Optimizer<'_> {
         if ordered.is_none()
             && let Some(firsts) = self.first_of_each_partition(child, by, wanted)?
         {
-            return Ok(self.top_n_over(firsts, by, offset, count));
+            let task = self.top_n_over(firsts, by, offset, count);
+            if child.locks_ranges() {
+                return Ok(task);
+            }
+            ordered = Some(task);
         }
         let input = self.best(child, &Required::none())?;
         let mut best = self.top_n_over(input, by, offset, count);
@@ -102,8 +109,8 @@ impl Optimizer<'_> {
         Ok(ordered.filter(|ordered| ordered.cost <= best.cost * full_read_margin(child)).unwrap_or(best))
     }
 
-    /// Partitions have no common order. A statement that locks what it scans reads only the first rows of each, if an
-    /// index has the order there.
+    /// Partitions have no common order. If an index has the order within each, only their first rows are read. That is
+    /// worth a reader for each if they are large, or if the statement locks what it scans.
     fn first_of_each_partition(
         &mut self,
         child: &Logical,
@@ -114,7 +121,7 @@ impl Optimizer<'_> {
         let (Some(partitions), Some(order)) = (&source.table.partitions, Required::ordered(by)) else {
             return Ok(None);
         };
-        if !source.locks_ranges || !source.storage.allows_rows || source.is_sample || self.choices.is_some() {
+        if !source.storage.allows_rows || source.is_sample || self.choices.is_some() {
             return Ok(None);
         }
         let positions: Vec<usize> = match &partitions.left {
@@ -126,17 +133,37 @@ impl Optimizer<'_> {
         if !(2..=ORDERED_PARTITIONS_MAX).contains(&positions.len()) {
             return Ok(None);
         }
-        let (order, mut operands) = (order.taking(Some(wanted as f64)), Vec::new());
-        for position in positions {
+        let order = order.taking(Some(wanted as f64));
+        let partition = |position: usize| {
             let mut one = DataSource::clone(source);
             let (named, left) = (Some([position].into()), PartitionsLeft::These([position].into()));
             one.table.partitions =
                 Some(Arc::new(Partitions { named, left, ..Partitions::clone(partitions) }));
-            let task = self.best_access(&one, &order)?;
-            if has_sort(&task) {
+            one
+        };
+        if !source.locks_ranges {
+            let rows_min = positions.len() as f64 * (wanted as f64 + PARTITION_READER_ROWS);
+            if source.table_stats.pseudo || self.estimator.rows(child) < rows_min {
                 return Ok(None);
             }
-            let first = self.limit_task(task, 0, wanted);
+            let one = partition(positions[0]);
+            if !self.paths_for(&one, &order).iter().any(|path| scan_direction(path, &order, &one).is_some()) {
+                return Ok(None);
+            }
+        }
+        let mut operands = Vec::new();
+        for position in positions {
+            let one = partition(position);
+            let task = self.best_access(&one, &order)?;
+            let first = if !has_sort(&task) {
+                self.limit_task(task, 0, wanted)
+            } else if source.locks_ranges {
+                return Ok(None);
+            } else {
+                // Tables that are partitioned by time have empty partitions, for which no index is cheaper.
+                let rows = self.best_access(&one, &Required::none())?;
+                self.top_n_over(rows, by, 0, wanted)
+            };
             operands.push(self.with_exact_columns(first, child));
         }
         Ok(Some(union(operands, &child.schema())))

@@ -315,3 +315,39 @@ async fn the_rows_with_a_word_are_counted_by_their_index_entries() {
     must(&mut session, "BEGIN; INSERT INTO d VALUES (6, 'tide', NULL)").await;
     assert_eq!(values(&mut session, &count("'tide'")).await, "3");
 }
+
+#[tokio::test]
+async fn a_page_of_a_partitioned_table_reads_the_first_rows_of_each_partition() {
+    let mut session = root(&open(Regions::One).await);
+    fill(&mut session).await;
+    let table =
+        "CREATE TABLE p (id INT PRIMARY KEY, a INT, s VARCHAR(20), KEY (a)) COLLATE utf8mb4_0900_ai_ci
+        PARTITION BY RANGE (id) (
+            PARTITION p0 VALUES LESS THAN (1500), PARTITION p1 VALUES LESS THAN (3000),
+            PARTITION p2 VALUES LESS THAN (4000), PARTITION p3 VALUES LESS THAN MAXVALUE);
+        INSERT INTO p SELECT id, a, s FROM t; ANALYZE TABLE p";
+    must(&mut session, table).await;
+    let pages = [
+        ("ORDER BY id DESC LIMIT 3", true),
+        ("ORDER BY a, id LIMIT 2, 5", true),
+        ("WHERE id > 100 AND s <> 'name60' ORDER BY id LIMIT 30", true),
+        ("ORDER BY LENGTH(s), id LIMIT 3", false),
+        ("WHERE a = 7 ORDER BY id LIMIT 3", false),
+    ];
+    for (rest, is_in_order) in pages {
+        let plan = values(&mut session, &format!("EXPLAIN SELECT id, s FROM p {rest}")).await;
+        assert_eq!(plan.contains("keep order:true"), is_in_order, "{rest}: {plan}");
+    }
+    for change in
+        ["BEGIN", "INSERT INTO $ (id, a, s) VALUES (5000, 0, 'x')", "DELETE FROM $ WHERE id IN (1000, 3999)"]
+    {
+        for table in ["t", "p"] {
+            must(&mut session, &change.replace('$', table)).await;
+        }
+        for (rest, _) in pages {
+            let expected = values(&mut session, &format!("SELECT id FROM t {rest}")).await;
+            let sql = format!("SELECT id FROM p {rest}");
+            assert_eq!(values(&mut session, &sql).await, expected, "{change}: {sql}");
+        }
+    }
+}

@@ -176,16 +176,19 @@ impl Tokens<'_> {
                 || is_comparison(kind)
                 || self.is_word(opener, &["IN", "VALUES", "VALUE", "CAST"])
                 || self.is_word(opener, FUNCTIONS)
+                || (kind == Kind::LeftParen && opener > 0 && self.is_word(opener - 1, &["IN"]))
         };
+        let may_be_inserted = || opener.is_none() && self.is_word(0, &["INSERT", "REPLACE"]);
         match self.lexemes[start - 1].kind {
             Kind::Plus | Kind::Minus | Kind::Star => is_number,
             Kind::Comma if kind == Kind::Integer && start > 2 && self.is_word(start - 3, &["LIMIT"]) => {
                 self.lexemes[start].kind == Kind::Integer
             }
-            Kind::LeftParen | Kind::Comma => opener.is_some_and(opens_values),
+            Kind::LeftParen | Kind::Comma => opener.is_some_and(opens_values) || may_be_inserted(),
             Kind::Word => {
                 self.is_word(start - 1, &["AND", "BETWEEN", "LIKE", "WHEN", "THEN", "ELSE", "BINARY"])
                     || (kind == Kind::Integer && self.is_word(start - 1, &["LIMIT", "OFFSET", "INTERVAL"]))
+                    || (self.is_word(start - 1, &["SELECT"]) && may_be_inserted())
             }
             previous => is_comparison(previous),
         }
@@ -234,6 +237,12 @@ mod tests {
             "SELECT LOWER('a'), EXISTS (SELECT 1 FROM u WHERE a = {1}) AS e FROM t WHERE 1 = 1 LIMIT {1} OFFSET {2}",
             "DELETE FROM t WHERE a IN ([_binary'x'], [_BINARY X'00'], UUID_TO_BIN({'x'}, 1)) OR b = BINARY {'x'}",
             "UPDATE t SET a = CASE WHEN b = {1} THEN {'x'} ELSE a END, c = JSON_SET(c, '$.a', {1}, '$.b', CAST({'1'} AS JSON))",
+            "SELECT * FROM t WHERE (a, b) IN (([1], ['x']), ([-2], NULL)) AND (a, b + 1) IN ((3, 4), (5, 6))",
+            "INSERT INTO t SELECT [1], ['x'] AS b, c FROM u WHERE NOT EXISTS (SELECT 1 FROM t WHERE a = [1])",
+            "INSERT INTO t SELECT 1, 'x', MAX(c) FROM u WHERE a = [2] GROUP BY 1, 2",
+            "UPDATE t SET a = IF(b = {1}, {2}, a), c = (SELECT MAX(c) FROM u WHERE d = {3})",
+            "SELECT a FROM t WHERE (SELECT COUNT(*) FROM u WHERE b = [1]) > 2 ORDER BY FIELD(a, {3}, {4}), 1",
+            "SELECT FIELD(a, 3, 4) FROM t WHERE a > ALL (SELECT b FROM u WHERE c = [1]) ORDER BY FIELD(a, 3, 4)",
         ] {
             let (sql, mode) = (marked.replace(['[', ']', '{', '}'], ""), SqlMode::default());
             for (role, kept, restored) in

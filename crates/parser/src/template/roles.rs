@@ -13,8 +13,10 @@ pub(super) const FUNCTIONS: &[&str] = &[
     "concat",
     "date_add",
     "date_sub",
+    "field",
     "from_base64",
     "from_unixtime",
+    "if",
     "ifnull",
     "inet6_aton",
     "inet_aton",
@@ -30,10 +32,14 @@ pub(super) const FUNCTIONS: &[&str] = &[
     "uuid_to_bin",
 ];
 
+/// The planner turns a list of this many rows into a table, which it can do only with literals.
+const LONG_LIST_ROWS: usize = 128;
+
 fn takes_value(function: &str, position: usize) -> bool {
     match function {
         "coalesce" | "concat" | "ifnull" => true,
         "date_add" | "date_sub" => position == 1,
+        "field" | "if" => position > 0,
         // The others are paths.
         "json_insert" | "json_replace" | "json_set" => position.is_multiple_of(2),
         _ => position == 0 && FUNCTIONS.contains(&function),
@@ -59,13 +65,17 @@ pub fn parameter_roles(statement: &Statement, count: usize) -> Vec<ParameterRole
     match statement {
         Statement::Query(query) => {
             found.query(query);
+            // ORDER BY could repeat an item that is not a column.
+            if plain_select(query).is_some_and(|select| select.items.iter().all(shows_columns)) {
+                found.as_operands(|found| query.order_by.iter().for_each(|item| found.computed(&item.expr)));
+            }
             let numbers = query.limit.iter().flat_map(|limit| limit.offset.iter().chain([&limit.count]));
             found.as_operands(|found| numbers.for_each(|number| found.value(number)));
         }
         Statement::Insert(insert) => {
             match &insert.source {
                 InsertSource::Values(rows) => rows.iter().flatten().for_each(|value| found.value(value)),
-                InsertSource::Query(query) => found.query(query),
+                InsertSource::Query(query) => found.inserted(query),
             }
             insert.on_duplicate.iter().for_each(|assignment| found.assigned(&assignment.value));
         }
@@ -107,6 +117,9 @@ impl Roles {
                 call.args.iter().for_each(|arg| deeper(|| self.computed(arg)));
             }
             Expr::Function(call) if call.schema.is_none() => {
+                if let ("if", [condition, ..]) = (&*call.name, &call.args[..]) {
+                    self.condition(condition);
+                }
                 let args = call.args.iter().enumerate();
                 args.filter(|(position, _)| takes_value(&call.name, *position))
                     .for_each(|(_, arg)| self.value(arg));
@@ -129,6 +142,7 @@ impl Roles {
                 }
                 case.otherwise.iter().for_each(|result| self.value(result));
             }
+            Expr::Subquery(query) => self.query(query),
             _ => {}
         }
     }
@@ -139,6 +153,17 @@ impl Roles {
                 self.value(right)
             }
             _ => self.value(expr),
+        }
+    }
+
+    /// The items of an inserted query are stored, and their names are not shown.
+    fn inserted(&mut self, query: &Query) {
+        self.query(query);
+        let Some(select) = plain_select(query).filter(|_| query.order_by.is_empty()) else { return };
+        for item in &select.items {
+            if let SelectItem::Expr { expr, .. } = item {
+                self.value(expr);
+            }
         }
     }
 
@@ -202,7 +227,7 @@ impl Roles {
             }
             Expr::Unary { op: UnaryOp::Not, expr } => self.condition(expr),
             Expr::Binary { left, op, right } if op.is_comparison() => match (&**left, &**right) {
-                (Expr::Column(_), Expr::Subquery(query)) => self.query(query),
+                (Expr::Column(_), Expr::Subquery(query)) | (Expr::Subquery(query), _) => self.query(query),
                 (Expr::Row(columns), Expr::Row(values)) if columns.iter().all(is_column) => {
                     values.iter().for_each(|value| self.value(value));
                 }
@@ -210,8 +235,18 @@ impl Roles {
             },
             Expr::Like { expr, pattern, .. } => self.compared(expr, [&**pattern]),
             Expr::Between { expr, low, high, .. } => self.compared(expr, [&**low, &**high]),
-            Expr::InList { expr, list, .. } => self.compared(expr, list),
-            Expr::Exists(query) | Expr::InSubquery { query, .. } => self.query(query),
+            Expr::InList { expr, list, .. } => match &**expr {
+                Expr::Row(columns) if columns.iter().all(is_column) && list.len() < LONG_LIST_ROWS => {
+                    for row in list {
+                        let Expr::Row(values) = row else { continue };
+                        values.iter().for_each(|value| self.value(value));
+                    }
+                }
+                _ => self.compared(expr, list),
+            },
+            Expr::Exists(query) | Expr::InSubquery { query, .. } | Expr::Quantified { query, .. } => {
+                self.query(query)
+            }
             _ => {}
         });
     }
@@ -228,6 +263,17 @@ impl Roles {
             _ => {}
         }
     }
+}
+
+/// The SELECT of a query that neither groups its rows nor filters them by its items.
+fn plain_select(query: &Query) -> Option<&Select> {
+    query
+        .as_select()
+        .filter(|select| select.group_by.is_empty() && !select.distinct && select.having.is_none())
+}
+
+fn shows_columns(item: &SelectItem) -> bool {
+    if let SelectItem::Expr { expr, .. } = item { is_column(expr) } else { true }
 }
 
 fn is_column(expr: &Expr) -> bool {

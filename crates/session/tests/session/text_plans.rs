@@ -78,6 +78,11 @@ const STATEMENTS: &[&str] = &[
     "SELECT EXISTS (SELECT 1 FROM t WHERE keyed LIKE CONCAT($, '%')) AS found",
     "UPDATE IGNORE t SET plain = CASE WHEN keyed = $ THEN # ELSE COALESCE(plain, $) END WHERE id < 4",
     "SELECT id FROM t WHERE id = CASE keyed WHEN $ THEN id END ORDER BY id",
+    "SELECT id FROM t WHERE (keyed, plain) IN (($, #), (#, $), ($, $)) ORDER BY id",
+    "SELECT id FROM t ORDER BY FIELD(plain, $, #), CASE WHEN keyed = $ THEN 1 END, id",
+    "SELECT id FROM t WHERE (SELECT COUNT(*) FROM u WHERE k >= $) > 1 ORDER BY id",
+    "UPDATE IGNORE t SET plain = IF(keyed = $, #, plain) WHERE id < 4",
+    "INSERT IGNORE INTO t (plain, keyed) SELECT $, # FROM t WHERE id = 1",
     "SET @v = $; UPDATE IGNORE t SET keyed = @v WHERE id = 2",
     "DELETE FROM u WHERE k = $",
 ];
@@ -279,6 +284,11 @@ async fn computed_and_binary_values_do_not_prevent_caching() {
         "UPDATE t SET k = GREATEST(k - $, 0) WHERE id = $",
         "SET @name = 'v$'; UPDATE t SET name = @name WHERE id = $",
         "WITH RECURSIVE up AS (SELECT k FROM t WHERE id = $ UNION SELECT t.k FROM up JOIN t ON id = up.k) TABLE up",
+        "SELECT id FROM t WHERE (id, name) IN (($, 'n$'), (1, 'n1'))",
+        "SELECT name FROM t WHERE id IN ($, 1) ORDER BY FIELD(id, $, 1)",
+        "UPDATE t SET k = IF(k < $, $, k) WHERE id = $",
+        "UPDATE t SET k = (SELECT MAX(u.k) FROM (SELECT k FROM t WHERE id = $) AS u) WHERE id = $",
+        "INSERT INTO t (id, name) SELECT $, 'n$' FROM t WHERE id = -$",
         "DELETE FROM t WHERE uid = _binary x'$'",
     ] {
         for number in 1000..1010 {

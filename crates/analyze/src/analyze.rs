@@ -289,7 +289,7 @@ async fn sample(
 }
 
 /// Our stores sample what they have. Rows of TiKV, and those with computed columns, are sampled here.
-async fn sample_rows(
+pub(crate) async fn sample_rows(
     cx: &StatementContext,
     host: &mut dyn AnalyzeHost,
     query: &ast::Statement,
@@ -336,17 +336,25 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn builder(&self, seed: u64) -> StatsBuilder<StdRng> {
-        let table = self.table;
-        let columns: Vec<_> = table.public_columns().collect();
-        let position = |offset: usize| columns.iter().position(|column| column.offset == offset);
-        // An index on an expression has a hidden column.
-        let indices = table.ordered_indices().filter_map(|index| {
-            Some((index.id, index.columns.iter().map(|part| position(part.offset)).collect::<Option<_>>()?))
-        });
-        let read = columns.iter().map(|column| (column.id, column.field_type.clone())).collect();
-        StatsBuilder::new(read, indices.collect(), self.options, StdRng::seed_from_u64(seed))
-            .with_groups(&self.groups)
+        let columns: Vec<_> = self.table.public_columns().collect();
+        stats_builder(self.table, &columns, self.options, seed).with_groups(&self.groups)
     }
+}
+
+/// A builder for rows of these columns, and for the indexes that they cover.
+pub(crate) fn stats_builder(
+    table: &TableInfo,
+    columns: &[&ColumnInfo],
+    options: BuildOptions,
+    seed: u64,
+) -> StatsBuilder<StdRng> {
+    let position = |offset: usize| columns.iter().position(|column| column.offset == offset);
+    // An index on an expression has a hidden column.
+    let indices = table.ordered_indices().filter_map(|index| {
+        Some((index.id, index.columns.iter().map(|part| position(part.offset)).collect::<Option<_>>()?))
+    });
+    let read = columns.iter().map(|column| (column.id, column.field_type.clone())).collect();
+    StatsBuilder::new(read, indices.collect(), options, StdRng::seed_from_u64(seed))
 }
 
 /// The rate at which so many rows give twice the wanted ones.
@@ -365,6 +373,16 @@ fn chosen<'t>(
 
 /// The query for all columns of a table or a partition, from the rows themselves.
 fn all_rows(database: &str, table: &TableInfo, partition: Option<&PartitionDefinition>) -> ast::Statement {
+    let columns: Vec<_> = table.public_columns().collect();
+    ast::Statement::Query(Box::new(query_of(database, table, partition, &columns)))
+}
+
+pub(crate) fn query_of(
+    database: &str,
+    table: &TableInfo,
+    partition: Option<&PartitionDefinition>,
+    columns: &[&ColumnInfo],
+) -> ast::Query {
     let item = |column: &ColumnInfo| ast::SelectItem::Expr {
         expr: ast::Expr::Column(ast::ColumnName::bare(column.name.as_str())),
         alias: None,
@@ -374,9 +392,9 @@ fn all_rows(database: &str, table: &TableInfo, partition: Option<&PartitionDefin
     let mut factor = ast::TableFactor::new(name);
     factor.partitions.extend(partition.map(|partition| partition.name.as_str().into()));
     let (items, from) =
-        (table.public_columns().map(item).collect(), vec![ast::TableRef::Table(Box::new(factor))]);
+        (columns.iter().copied().map(item).collect(), vec![ast::TableRef::Table(Box::new(factor))]);
     let select = ast::Select { items, from, ..ast::Select::default() };
-    ast::Statement::Query(Box::new(ast::Query::of(ast::QueryBody::Select(Box::new(select)))))
+    ast::Query::of(ast::QueryBody::Select(Box::new(select)))
 }
 
 /// The plan with one more step on the stores, if it gives just what they read.

@@ -4,7 +4,8 @@
 //!
 //! # Invariants
 //! * **[`Statistics`] owns the node's statistics**, their locks, the counts of changed rows and the list of jobs.
-//! * **Statistics are stored before they are used**, those of partitions first. Other nodes then reload them.
+//! * **Statistics are stored before they are used**, those of partitions first. Other nodes then reload them. Only the
+//!   provisional statistics for statements that lock stay in the memory of one node.
 //! * **Text reaches `mysql.*` only as a bound parameter**, and user tables are read only through [`AnalyzeHost`].
 //! * **No task is spawned here.** The caller schedules [`AutoAnalyzer::round`].
 //!
@@ -28,6 +29,7 @@ mod extended;
 mod jobs;
 mod locks;
 mod partition_records;
+mod provisional;
 mod schema_changes;
 mod statistics;
 
@@ -43,6 +45,7 @@ pub use statistics::Statistics;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::copy::copy_statistics;
+    pub use crate::provisional::{collect_provisional, needs_provisional};
     pub use crate::schema_changes::follow_schema_change;
 }
 

@@ -16,6 +16,7 @@ use tidewater_types::SqlError;
 use crate::jobs::{AnalyzeJob, AnalyzeJobs};
 use crate::locks::lock_id;
 use crate::partition_records::PartitionRecords;
+use crate::provisional::Provisional;
 
 /// Tables whose statistics one query reads.
 pub(crate) const LOADED_AT_ONCE: usize = 16;
@@ -36,6 +37,7 @@ pub struct Statistics {
     /// The tables and partitions of LOCK STATS, by [`lock_id`].
     locked: RwLock<BTreeSet<i64>>,
     pub(crate) jobs: AnalyzeJobs,
+    pub(crate) provisional: Provisional,
 }
 
 /// Counts of changed rows, by table and partition.
@@ -57,6 +59,10 @@ impl Statistics {
     /// Changes whenever statistics do.
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn invalidate_plans(&self) {
+        self.version.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Adds the rows that a transaction has committed.
@@ -115,8 +121,9 @@ impl Statistics {
         self.bytes.fetch_add(size, Ordering::Relaxed);
         self.bytes.fetch_sub(replaced.as_ref().map_or(0, |old| old.memory_size()), Ordering::Relaxed);
         drop(tables);
+        self.provisional.forget(table);
         self.earlier.lock().extend(replaced.filter(|old| old.version != version).map(|old| (table, old)));
-        self.version.fetch_add(1, Ordering::Relaxed);
+        self.invalidate_plans();
     }
 
     fn retain(&self, is_kept: impl Fn(&TableId) -> bool) {
@@ -147,7 +154,7 @@ impl Statistics {
             self.earlier.lock().remove(&table);
         }
         self.bytes.store(total, Ordering::Relaxed);
-        self.version.fetch_add(1, Ordering::Relaxed);
+        self.invalidate_plans();
     }
 
     /// The newest statistics, those before them, or the guesses from before the first.
@@ -167,6 +174,10 @@ impl StatsProvider for Statistics {
 
     fn written_rows(&self, table: TableId) -> u64 {
         self.modified_rows(table.into())
+    }
+
+    fn provisional_stats(&self, table: TableId) -> Option<Arc<TableStats>> {
+        self.provisional.request(table)
     }
 
     fn table_stats(&self, table: TableId) -> Arc<TableStats> {
@@ -225,7 +236,7 @@ impl Statistics {
             }
             self.fit_statistics(services);
         }
-        self.version.fetch_add(1, Ordering::Relaxed);
+        self.invalidate_plans();
         Ok(())
     }
 

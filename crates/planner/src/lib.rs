@@ -73,6 +73,7 @@ mod plan;
 mod plan_hints;
 mod plan_text;
 mod point_plan;
+mod provisional;
 mod query_blocks;
 mod reader;
 mod rules;

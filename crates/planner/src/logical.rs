@@ -115,6 +115,8 @@ pub(crate) struct DataSource {
     pub stats: Arc<TableStats>,
     /// Those of the whole table.
     pub table_stats: Arc<TableStats>,
+    /// The table was never analyzed, and these were collected for the choice of what to lock.
+    pub has_provisional_stats: bool,
     /// No row has changed since they were collected.
     pub is_unchanged: bool,
     /// A locking read that finds its row by key may lock at once.
@@ -597,14 +599,22 @@ impl Aggregation {
 impl DataSource {
     /// Whether the handle or an index begins with the column.
     pub(crate) fn is_indexed_by(&self, id: u64) -> bool {
+        self.leading_columns().any(|column| column == id)
+    }
+
+    /// The number of keys whose first column the conditions name.
+    pub(crate) fn named_keys(&self) -> usize {
+        let named: BTreeSet<u64> = self.conditions.iter().flat_map(column_ids).collect();
+        self.leading_columns().filter(|column| named.contains(column)).count()
+    }
+
+    /// The id of the first column of each ordered index and of the handle.
+    fn leading_columns(&self) -> impl Iterator<Item = u64> {
         let info = &self.table.info;
-        let mut first = info
-            .ordered_indices()
+        info.ordered_indices()
             .map(|index| index.columns[0].offset)
-            .chain(info.handle_column().map(|column| column.offset));
-        first.any(|offset| {
-            self.column(&ScanColumn::Column(offset)).is_some_and(|column| column.unique_id == id)
-        })
+            .chain(info.handle_column().map(|column| column.offset))
+            .filter_map(move |offset| Some(self.column(&ScanColumn::Column(offset))?.unique_id))
     }
 
     /// The column that stands for a scan column.

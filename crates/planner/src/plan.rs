@@ -18,6 +18,7 @@ use crate::binder::{
 use crate::budget::Budget;
 use crate::logical::Logical;
 use crate::optimizer::{Optimizer, base, bind_all, handle_positions, internal};
+use crate::provisional::use_provisional_stats;
 use crate::rules::{RuleContext, rewrite};
 use crate::{Plan, PlanContext, PlanError, TraceStep};
 
@@ -229,7 +230,8 @@ pub(crate) fn search(
     let budget = Budget::new(&cx.vars, cx.eval.clock_for_time_limit());
     let mut rules = rule_context(binder, &budget, required, output);
     check_engines(&plan, cx)?;
-    let plan = rewrite(plan, &mut rules)?;
+    let mut plan = rewrite(plan, &mut rules)?;
+    use_provisional_stats(&mut plan, cx.stats);
     if let Some(template) = &mut binder.template {
         template.note_filters(&plan);
     }

@@ -10,6 +10,8 @@
 mod computed;
 mod pages;
 
+use std::sync::Arc;
+
 use tidewater_codec::{ColumnId, TableId};
 use tidewater_expr::internal::{Reads, ends_with_offset};
 use tidewater_expr::{EvalContext, Expr, cast_to};
@@ -35,6 +37,8 @@ const FEW_ROWS: u64 = 16;
 /// Neither are those of values that occur in less than this share of the rows, and in fewer than this number.
 const RARE_SHARE: f64 = 0.02;
 const RARE_ROWS_MAX: f64 = 128.0;
+/// A row of provisional statistics counts so many times, because a few rows decide which range is locked.
+const PROVISIONAL_ROW_WEIGHT: f64 = 8.0;
 /// Each comparison within an OR costs an estimate per execution.
 const COMBINED_COMPARISONS_MAX: usize = 8;
 
@@ -86,6 +90,8 @@ struct ColumnFilter {
     is_handle: bool,
     column: RangeColumn,
     conditions: Vec<Expr>,
+    /// The statistics of the plan, if they are not the table's own.
+    provisional: Option<Arc<TableStats>>,
 }
 
 /// Plans a template for the values in `cx` and others of the same kinds and scales. `keep_parameters` must be set.
@@ -216,8 +222,12 @@ impl ValueDependence {
         let class = |filter: &ColumnFilter| {
             let ranges = derive(std::slice::from_ref(&filter.column), &filter.conditions, eval).ranges;
             let ranges = as_stored(ranges.into(), std::slice::from_ref(&filter.column.field_type), eval);
-            let stats = stats.table_stats(filter.table);
-            let rows = stats.column_rows(filter.id, &ranges, &filter.column.field_type, filter.is_handle);
+            let (stats, weight) = match &filter.provisional {
+                Some(provisional) => (Arc::clone(provisional), PROVISIONAL_ROW_WEIGHT),
+                None => (stats.table_stats(filter.table), 1.0),
+            };
+            let rows =
+                weight * stats.column_rows(filter.id, &ranges, &filter.column.field_type, filter.is_handle);
             if ranges.is_empty() { 0 } else { ((rows as u64).max(FEW_ROWS - 1).ilog2() / 2) as u8 }
         };
         // The execution converts the values again, and warns then.
@@ -402,9 +412,10 @@ impl ValueDependence {
                 let whole: Vec<Expr> = whole.map(|(_, condition)| (*condition).clone()).collect();
                 let parts = parts.iter().filter(|part| column_ids(part).contains(&column.unique_id));
                 let info = &source.table.info;
+                let weight = if source.has_provisional_stats { PROVISIONAL_ROW_WEIGHT } else { 1.0 };
                 for conditions in parts.map(|part| vec![(*part).clone()]).chain([whole]) {
                     if conditions.iter().any(has_parameter)
-                        && !is_uniform(&source.table_stats, info.columns[*offset].id, &conditions)
+                        && !is_uniform(&source.table_stats, info.columns[*offset].id, &conditions, weight)
                     {
                         let field_type = column.field_type.clone();
                         self.filters.push(ColumnFilter {
@@ -413,6 +424,9 @@ impl ValueDependence {
                             is_handle: info.handle_column().is_some_and(|handle| handle.offset == *offset),
                             column: RangeColumn { unique_id: column.unique_id, field_type, length: -1 },
                             conditions,
+                            provisional: source
+                                .has_provisional_stats
+                                .then(|| Arc::clone(&source.table_stats)),
                         });
                     }
                 }
@@ -441,13 +455,13 @@ pub(crate) fn combined_comparisons(condition: &Expr) -> Option<Vec<&Expr>> {
 }
 
 /// Whether the conditions name single values, and no value of the column would call for another plan.
-fn is_uniform(stats: &TableStats, column: ColumnId, conditions: &[Expr]) -> bool {
+fn is_uniform(stats: &TableStats, column: ColumnId, conditions: &[Expr], weight: f64) -> bool {
     let rare_rows = (stats.row_count * RARE_SHARE).clamp(FEW_ROWS as f64, RARE_ROWS_MAX);
     conditions.iter().all(|own| own.as_call("eq").or_else(|| own.as_call("in")).is_some())
         && stats.columns.get(&column).is_none_or(|own| {
             let repeats = own.histogram.buckets.iter().map(|bucket| bucket.repeats);
             let counts = own.top_n.iter().map(|top| top.count).chain(repeats);
-            counts.fold(stats.row_count / own.ndv.max(1.0), f64::max) < rare_rows
+            counts.fold(stats.row_count / own.ndv.max(1.0), f64::max) * weight < rare_rows
         })
 }
 

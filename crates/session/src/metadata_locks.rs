@@ -26,6 +26,7 @@ use crate::environment::Environment;
 use crate::error::SCHEMA_CHANGED;
 use crate::missed_settings::{is_current, until_current};
 use crate::planned::Planned;
+use crate::session::analyze::{collect_statistics, wants_statistics};
 use crate::table_locks::lock_waiter;
 use crate::transaction::TransactionState;
 
@@ -72,6 +73,7 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
     }
     let mut wait: Option<StatementWait> = None;
     let (mut warnings, mut has_confirmed_lease) = (context.eval.warnings.count(), false);
+    let mut has_collected = false;
     loop {
         let planned = plan(session, context);
         let (env, transaction) = session.state();
@@ -103,6 +105,12 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
                 &*planned.plan.root,
                 PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_)
             );
+        if writes && !has_collected && wants_statistics(env, &planned.plan) {
+            has_collected = true;
+            collect_statistics(&env.db, &planned.plan).await;
+            context.eval.warnings.rewind(warnings);
+            continue;
+        }
         if writes && planned.schema.has_materialized_views() {
             crate::session::materialized_views::check_writes(&planned, transaction.metadata.refreshes)?;
         }

@@ -90,6 +90,13 @@ pub trait StatsProvider {
     fn written_rows(&self, _table: TableId) -> u64 {
         0
     }
+
+    /// Returns substitutes for the pseudo statistics of a table that a statement locks. The provider may take the call
+    /// as a request to collect them, but must not wait for that.
+    #[doc(hidden)]
+    fn provisional_stats(&self, _table: TableId) -> Option<Arc<TableStats>> {
+        None
+    }
 }
 
 /// Knows nothing: every table has pseudo statistics.

@@ -300,6 +300,7 @@ impl Binder<'_> {
             dirty: !info.is_virtual() && (self.cx.dirty_tables)(info.id),
             stats: Arc::clone(&table_stats),
             table_stats,
+            has_provisional_stats: false,
             is_unchanged,
             is_sample: false,
             lock: None,

@@ -5,15 +5,20 @@ use std::ops::DerefMut;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use tidewater_analyze::internal::{collect_provisional, needs_provisional};
 use tidewater_analyze::{AnalyzeHost, AutoAnalyzer};
 use tidewater_chunk::Chunk;
+use tidewater_codec::TableId;
 use tidewater_executor::MemoryTracker;
 use tidewater_parser::ast::{AnalyzeTable, Statement};
+use tidewater_planner::Plan;
 use tidewater_statement::{Planned, ResultTable, StatementContext};
 use tidewater_types::{SqlError, TimeZone};
 
 use crate::database::Database;
+use crate::environment::Environment;
 use crate::session::Session;
 
 /// A client's session, or an internal one that automatic ANALYZE owns.
@@ -85,17 +90,36 @@ pub(crate) async fn round(analyzer: &mut AutoAnalyzer, database: &Arc<Database>)
     let threads = database.services.compute.as_ref().map_or(1, |compute| compute.metrics().num_workers());
     let mut running = 0;
     database.processes.for_each(|process| running += usize::from(process.busy_since().is_some()));
-    let open = |sql: &str| {
-        let mut session = Box::new(database.listed_internal_session()?);
-        session.env.vars.set_known("tidb_distsql_scan_concurrency", "1");
-        // The session ends with this statement, and has no observers.
-        let request = crate::statement::Request::new(sql.into(), tidewater_observe::StatementKind::Analyze);
-        session.env.process.begin_statement(
-            &request,
-            &session.env.vars.hot.recording,
-            database.services.clock.now_micros(),
-        );
-        Ok((session.env.context(&session.transaction), Box::new(Host(session)) as Box<dyn AnalyzeHost>))
-    };
+    let open = |sql: &str| open_host(database, sql);
     analyzer.round(&database.services, &database.stats(), running >= threads, &open).await
+}
+
+/// Returns whether a plan rests on provisional statistics that are missing or outdated.
+pub(crate) fn wants_statistics(env: &Environment, plan: &Plan) -> bool {
+    let is_needed = |table: &TableId| needs_provisional(&env.db.services, &env.db.stats, *table);
+    !env.internal && plan.traits.scanned_tables.iter().any(is_needed)
+}
+
+/// Collects them. The statement must then be planned again.
+pub(crate) fn collect_statistics<'a>(database: &'a Arc<Database>, plan: &'a Plan) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let open = |sql: &str| open_host(database, sql);
+        collect_provisional(&database.services, &database.stats, &plan.traits.scanned_tables, &open).await;
+    })
+}
+
+fn open_host(
+    database: &Arc<Database>,
+    sql: &str,
+) -> Result<(StatementContext, Box<dyn AnalyzeHost>), SqlError> {
+    let mut session = Box::new(database.listed_internal_session()?);
+    session.env.vars.set_known("tidb_distsql_scan_concurrency", "1");
+    // The session ends with this statement, and has no observers.
+    let request = crate::statement::Request::new(sql.into(), tidewater_observe::StatementKind::Analyze);
+    session.env.process.begin_statement(
+        &request,
+        &session.env.vars.hot.recording,
+        database.services.clock.now_micros(),
+    );
+    Ok((session.env.context(&session.transaction), Box::new(Host(session)) as Box<dyn AnalyzeHost>))
 }

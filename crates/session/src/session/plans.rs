@@ -14,6 +14,7 @@ use tidewater_sysvars::SessionVariables;
 use tidewater_tuning::{ExplainFormat, NewBinding, PlanInput, ReplayTarget};
 use tidewater_types::{ErrorCode, SqlError, on_heap};
 
+use super::analyze::{collect_statistics, wants_statistics};
 use super::{Session, view_rewrite};
 use crate::cache_reload::wait_for_other_nodes;
 use crate::context::Arguments;
@@ -46,6 +47,7 @@ impl Session {
         }
         let execution = &mut self.env.statement.execution;
         (execution.text, execution.is_explain) = (Some(sql.into()), true);
+        let warnings = context.eval.warnings.count();
         let mut planned = self.plan_watched(statement, Some(sql), &context);
         while planned.is_err()
             && (crate::files::examine_wanted(&mut self.env, &self.transaction).await?
@@ -54,6 +56,11 @@ impl Session {
             planned = self.plan_watched(statement, Some(sql), &context);
         }
         let mut planned = planned?;
+        if (writes || planned.plan.traits.takes_locks) && wants_statistics(&self.env, &planned.plan) {
+            collect_statistics(&self.env.db, &planned.plan).await;
+            context.eval.warnings.rewind(warnings);
+            planned = self.plan_watched(statement, Some(sql), &context)?;
+        }
         if explain.analyze && !writes {
             let mut first = Some(planned);
             let locked = crate::metadata_locks::plan_and_lock(self, &context, |session, context| {

@@ -70,6 +70,17 @@ async fn joins_and_limits_lock_no_more_than_in_mysql() {
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]
+async fn guesses_keep_these_bounds_without_provisional_statistics() {
+    play_all(concat!("a: SET GLOBAL tidb_enable_auto_analyze = OFF\n", include_str!("lock_bounds.txt")))
+        .await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn unanalyzed_tables_are_locked_by_their_narrowest_range() {
+    play_all(include_str!("provisional_locks.txt")).await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn scans_at_read_committed_wait_as_in_mysql() {
     play_all(include_str!("committed_scans.txt")).await;
 }

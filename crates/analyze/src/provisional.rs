@@ -1,0 +1,159 @@
+//! Provisional statistics: those of a small table that was never analyzed, made when a statement is about to lock it.
+//!
+//! A statement locks the range that it scans, so a wrong guess between two indexes blocks other transactions however
+//! small the table is. MySQL counts the entries of each range while it plans. The planner does no I/O, so it only
+//! requests statistics; the session collects them and plans again. They are not stored, and no other plan uses them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use tidewater_catalog::{ColumnInfo, TableInfo};
+use tidewater_codec::TableId;
+use tidewater_parser::ast;
+use tidewater_statement::Services;
+use tidewater_stats::{BuildOptions, TableStats};
+use tidewater_types::{SqlError, TypeCode};
+
+use crate::analyze::{query_of, sample_rows, stats_builder};
+use crate::auto::OpenSession;
+use crate::statistics::Statistics;
+
+/// The first rows of a larger table would misrepresent it. It is left to automatic analysis.
+const ROWS_MAX: u64 = 4096;
+/// The scan takes no locks, but can wait for a long commit or an unavailable store.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+/// The memory for the provisional statistics of all tables.
+const BYTES_MAX: usize = 16 << 20;
+
+/// The tables whose provisional statistics a plan has requested.
+#[derive(Default)]
+pub(crate) struct Provisional {
+    tables: RwLock<HashMap<TableId, Entry>>,
+    /// Statements that start together share one scan.
+    collecting: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct Entry {
+    /// `None` also if the table was empty or too large, or its scan failed.
+    stats: Option<Arc<TableStats>>,
+    bytes: usize,
+    /// `None` until the first scan.
+    scanned: Option<TableState>,
+}
+
+#[derive(Clone, Copy)]
+struct TableState {
+    update_ts: u64,
+    modified_rows: u64,
+}
+
+impl TableState {
+    fn of(statistics: &Statistics, table: &TableInfo) -> Self {
+        Self { update_ts: table.update_ts, modified_rows: statistics.modified_rows(table.id.into()) }
+    }
+
+    /// New statistics discard all cached plans, so the intervals between the scans of a table double.
+    fn outdates(self, earlier: Self) -> bool {
+        self.update_ts != earlier.update_ts || self.modified_rows > earlier.modified_rows.saturating_mul(2)
+    }
+}
+
+impl Provisional {
+    /// Returns what is known of a table, and keeps it up to date from now on.
+    pub(crate) fn request(&self, table: TableId) -> Option<Arc<TableStats>> {
+        if table.is_temporary() {
+            return None;
+        }
+        self.tables.write().entry(table).or_default().stats.clone()
+    }
+
+    pub(crate) fn forget(&self, table: TableId) {
+        self.tables.write().remove(&table);
+    }
+
+    /// Records a scan, and frees the entries of dropped tables. Returns whether plans are affected.
+    fn put(&self, services: &Services, table: TableId, state: TableState, stats: Option<TableStats>) -> bool {
+        let schema = services.schema();
+        let mut tables = self.tables.write();
+        let replaced = tables.remove(&table).and_then(|entry| entry.stats);
+        tables.retain(|id, _| schema.table_by_id(*id).is_some());
+        let used: usize = tables.values().map(|entry| entry.bytes).sum();
+        let stats = stats.filter(|stats| used + stats.memory_size() <= BYTES_MAX);
+        let is_changed = replaced.is_some() || stats.is_some();
+        let bytes = stats.as_ref().map_or(0, TableStats::memory_size);
+        tables.insert(table, Entry { stats: stats.map(Arc::new), bytes, scanned: Some(state) });
+        is_changed
+    }
+}
+
+/// Returns whether provisional statistics of the table have been requested, and are missing or outdated.
+pub fn needs_provisional(services: &Services, statistics: &Statistics, table: TableId) -> bool {
+    let scanned = statistics.provisional.tables.read().get(&table).map(|entry| entry.scanned);
+    let Some(scanned) = scanned else { return false };
+    let schema = services.schema();
+    let Some(info) = schema.table_by_id(table) else { return false };
+    scanned.is_none_or(|scanned| TableState::of(statistics, info).outdates(scanned))
+        && statistics.row_count(table).is_none()
+        && !statistics.is_locked(table.into())
+        && services.variables.is_on("tidb_enable_auto_analyze")
+}
+
+/// Collects provisional statistics of those of the tables that need them. It reads the committed rows in sessions of
+/// its own, so the caller's snapshot, locks and privileges play no part. After a failure, plans rest on guesses.
+pub async fn collect_provisional(
+    services: &Services,
+    statistics: &Statistics,
+    tables: &[TableId],
+    open: &OpenSession<'_>,
+) {
+    let deadline = tokio::time::Instant::now() + WAIT_MAX;
+    let Ok(_turn) = tokio::time::timeout_at(deadline, statistics.provisional.collecting.lock()).await else {
+        return;
+    };
+    let schema = services.schema();
+    for &id in tables {
+        let Some((home, table)) = schema.located_table(id) else { continue };
+        if !needs_provisional(services, statistics, id) {
+            continue;
+        }
+        let state = TableState::of(statistics, table);
+        let stats = match tokio::time::timeout_at(deadline, scan(home.as_str(), table, open)).await {
+            Ok(Ok(stats)) => stats,
+            Ok(Err(_)) | Err(_) => None,
+        };
+        if statistics.provisional.put(services, id, state, stats) {
+            statistics.invalidate_plans();
+        }
+    }
+}
+
+/// Returns `None` if the table is empty or too large.
+async fn scan(
+    database: &str,
+    table: &TableInfo,
+    open: &OpenSession<'_>,
+) -> Result<Option<TableStats>, SqlError> {
+    let (cx, mut host) = open(&format!("ANALYZE TABLE {database}.{} /* provisional */", table.name))?;
+    let columns = columns_to_read(table);
+    let mut query = query_of(database, table, None, &columns);
+    let count = ast::Expr::Literal(ast::Literal::Int(ROWS_MAX.cast_signed() + 1));
+    query.limit = Some(ast::Limit { count, offset: None });
+    let query = ast::Statement::Query(Box::new(query));
+    let mut builder = stats_builder(table, &columns, BuildOptions::default(), host.next_seed());
+    sample_rows(&cx, &mut *host, &query, &mut builder, 1.0, |_| {}).await?;
+    let rows = builder.sample().row_count;
+    Ok((1..=ROWS_MAX).contains(&rows).then(|| builder.finish()))
+}
+
+/// Large values are left out unless they have an index.
+fn columns_to_read(table: &TableInfo) -> Vec<&ColumnInfo> {
+    let parts = || table.ordered_indices().flat_map(|index| &index.columns);
+    let is_wanted = |column: &&ColumnInfo| {
+        let is_large = column.field_type.is_blob() || column.field_type.code == TypeCode::Json;
+        !is_large || parts().any(|part| part.offset == column.offset)
+    };
+    table.public_columns().filter(is_wanted).collect()
+}

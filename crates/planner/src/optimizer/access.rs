@@ -97,6 +97,9 @@ impl Optimizer<'_> {
             let Some(mut task) = self.read_path(source, path, rows, required, direction, bound)? else {
                 continue;
             };
+            if locks_wider_range(source, path, &paths) {
+                task.cost += cost::BLOCKING;
+            }
             if is_forced {
                 // So that it wins against a sort above.
                 task.cost = 0.0;
@@ -505,6 +508,19 @@ fn locks_index_needlessly(source: &DataSource, path: &Path) -> bool {
     source.locks_ranges
         && path.index.as_ref().is_some_and(|index| index.is_ordered())
         && (source.is_write_target || !covers(source, path, &source.columns))
+}
+
+/// Whether statistics show that another range has less than half as many rows. The rest belong to others, such as other
+/// tenants. A limit does not help: their scans begin at the same end, and wait for the rows that this one rejects.
+fn locks_wider_range(source: &DataSource, path: &Path, paths: &[Path]) -> bool {
+    // Two estimates for the same conditions can differ too.
+    let serves_filter = |other: &Path| {
+        let mut filtered = path.filters(source).flat_map(column_ids);
+        filtered.any(|id| other.key.iter().any(|(_, column)| column.unique_id == id))
+    };
+    let is_narrower =
+        |other: &Path| other.is_restricted && 2.0 * other.rows.max(1.0) < path.rows && serves_filter(other);
+    source.locks_ranges && !source.stats.pseudo && path.is_restricted && paths.iter().any(is_narrower)
 }
 
 /// Whether the path would lock all rows with a prefix of the primary key, such as a tenant's, where an index finds a

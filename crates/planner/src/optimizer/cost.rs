@@ -67,10 +67,12 @@ pub(crate) fn range_lock(rows: f64) -> f64 {
     rows * 3.0
 }
 
-/// Locking the rows of a scan without bounds, which blocks all other writers however small the table is. If there are
-/// no statistics, an index always wins.
+/// Locking rows that are the work of other transactions, which blocks these however few the rows are.
+pub(crate) const BLOCKING: f64 = 1_000.0;
+
+/// Locking the rows of a scan without bounds. If there are no statistics, an index always wins.
 pub(crate) fn table_lock(rows: f64, is_estimate_guessed: bool) -> f64 {
-    1_000.0 + if is_estimate_guessed { rows * 16.0 } else { range_lock(rows) }
+    BLOCKING + if is_estimate_guessed { rows * 16.0 } else { range_lock(rows) }
 }
 
 /// Checking conditions.

@@ -55,6 +55,7 @@ use crate::{PlannerVars, PushdownTarget};
 pub(crate) use column_scan::{drops_unmatched, has_runtime_filter};
 use distribution::Spread;
 pub(crate) use index_join::{Lookup, compared_as, looked_up_column, table_of};
+pub(crate) use join::LOCKED_LOOKUPS_MAX;
 use join_input::ReadColumns;
 use memo::{Memo, Winner};
 pub(crate) use paths::Path;

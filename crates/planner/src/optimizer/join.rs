@@ -22,7 +22,7 @@ use crate::logical::{Join, Logical, make_nullable};
 const METHODS: [JoinMethod; 3] = [JoinMethod::Hash, JoinMethod::Merge, JoinMethod::Index];
 
 /// A locking statement with more outer rows chooses its join method by cost.
-const LOCKED_LOOKUPS_MAX: f64 = 10_000.0;
+pub(crate) const LOCKED_LOOKUPS_MAX: f64 = 10_000.0;
 /// A reader without a limit of its own may look for this many matches before it returns the first.
 const ROWS_READ_AHEAD: f64 = 512.0;
 

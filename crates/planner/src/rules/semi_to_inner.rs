@@ -17,6 +17,7 @@ use crate::equality::{in_collation, matches_one_value_in_zone};
 use crate::estimate::Estimator;
 use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical};
+use crate::optimizer::LOCKED_LOOKUPS_MAX;
 use crate::ranges::integer_below_cast;
 
 /// Looking a row up costs about as much as scanning so many.
@@ -127,13 +128,23 @@ fn join_with_groups(join: &mut Join, keys: Vec<Key>, cx: &mut RuleContext<'_>) {
 fn leads(join: &Join, keys: &[Key], cx: &RuleContext<'_>) -> bool {
     let mut estimator = Estimator::new(cx.eval);
     estimator.note_columns(&join.right);
+    // A scan would lock all rows of the table, whatever its filters leave.
+    let locked_rows = match &join.left {
+        Logical::DataSource(source) if source.locks_ranges && source.named_keys() == 0 => {
+            source.stats.row_count.min(LOCKED_LOOKUPS_MAX)
+        }
+        _ => 0.0,
+    };
     let mut leads = false;
     join.left.for_each(&mut |node| {
         let Logical::DataSource(source) = node else { return };
         let is_indexed = keys.iter().any(|Key { left, .. }| {
             matches!(integer_below_cast(left).unwrap_or(left), Expr::Column(key) if source.is_indexed_by(key.unique_id))
         });
-        leads |= is_indexed && estimator.rows(&join.right).max(1.0) * ROWS_PER_LOOKUP < estimator.rows(node);
+        leads |= is_indexed && {
+            let lookups = estimator.rows(&join.right).max(1.0);
+            lookups < locked_rows || lookups * ROWS_PER_LOOKUP < estimator.rows(node)
+        };
     });
     leads
 }

@@ -16,6 +16,7 @@ pub use crate::members::versions::node_versions;
 pub use crate::meta::automatic_replicas::{Automatic, AutomaticReplicas, Revision, choose_columnar_replicas};
 pub use crate::meta::journal::{JournalStep, has_journal, read_journal};
 pub use crate::meta::materialized_views::{alter_materialized_view, refresh_state};
+pub use crate::meta::remainders::{due_remainder, forget_remainder, tables_with_remainders};
 pub use crate::queue::{history_before, unfinished_jobs, until_jobs_end};
 pub use crate::table_locks::extend_table_lock;
 pub use crate::transaction::locks::until_deadlock;

@@ -41,6 +41,9 @@ pub struct JobOptions<'a> {
     pub continues_statement: bool,
     /// Tables that later jobs of the statement change. This job waits for their locks, too, before its first step.
     pub later_tables: &'a [TableId],
+    /// The jobs that the statement submits after this one. They are stored with it, in case the node fails.
+    #[doc(hidden)]
+    pub later_jobs: Option<&'a [JobKind]>,
     /// The job publishes a [`StagedTable`](crate::StagedTable).
     pub is_staged: bool,
     /// A job that creates a database fills it with this clone. One that drops a database replaces it with the clone.

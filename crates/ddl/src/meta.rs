@@ -11,6 +11,7 @@ pub(crate) mod materialized_views;
 pub(crate) mod pending;
 mod policies;
 mod programs;
+pub(crate) mod remainders;
 mod resource_groups;
 
 pub use counter_owner::CounterOwner;

@@ -180,7 +180,7 @@ impl Ddl {
     }
 
     fn enqueue<'a>(&'a self, job: &'a Job, options: &JobOptions<'a>) -> BoxFuture<'a, Result<(), DdlError>> {
-        let JobOptions { planned, is_undo, is_staged, later_tables, .. } = *options;
+        let JobOptions { planned, is_undo, is_staged, later_tables, later_jobs, .. } = *options;
         let (database_clone, precondition) = (options.database_clone.clone(), options.precondition.clone());
         Box::pin(async move {
             let id = job.id;
@@ -191,6 +191,7 @@ impl Ddl {
                 let (mut job, plan) =
                     (job.clone(), Plan { planned_ts: planned, later_tables: later_tables.to_vec() });
                 let (database_clone, precondition) = (database_clone.clone(), precondition.clone());
+                let later_jobs = later_jobs.map(<[JobKind]>::to_vec);
                 let staging = Arc::clone(&self.staging);
                 Box::pin(async move {
                     job.start_ts = meta.now();
@@ -207,6 +208,9 @@ impl Ddl {
                     }
                     if is_undo {
                         meta.protect_job(job.id)?;
+                    }
+                    if let Some(later_jobs) = later_jobs {
+                        meta.put_remainder(&job, later_jobs)?;
                     }
                     meta.queue_job(&job, plan)
                 })

@@ -6,9 +6,10 @@ use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo};
 use tidewater_codec::DbId;
 use tidewater_ddl::internal::{
-    added_columns, destroys_values, has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch,
+    added_columns, destroys_values, forget_remainder, has_base, hide_new_keys, plan_alter_in_transaction,
+    refuse_on_branch,
 };
-use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
+use tidewater_ddl::{AlterContext, AlterStep, JobOptions, foreign_keys, plan_alter};
 use tidewater_parser::ast::{self, ObjectName};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_ddl;
@@ -23,7 +24,7 @@ use crate::check::{verify_check, verify_exchange, verify_foreign_key};
 use crate::define::{Outcome, Plans};
 use crate::hidden_constraints::publish_foreign_keys;
 use crate::host::SchemaHost;
-use crate::jobs::{run_planned_job, run_to_completion, run_undo};
+use crate::jobs::{completing, run_job_with, run_undo};
 use crate::lookup::{
     base_table, check_rename_rights, check_right, define_context, parent_tables, writable_database,
 };
@@ -240,6 +241,34 @@ fn exchanged_table(
 async fn run_steps(
     cx: &StatementContext,
     host: &mut dyn SchemaHost,
+    steps: Vec<AlterStep>,
+    database: &DbInfo,
+    table: &TableInfo,
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    let is_recorded = jobs_after_copy(cx, &steps).is_some();
+    let result = Box::pin(run_in_order(cx, host, steps, database, table, sql)).await;
+    if is_recorded && let Err(error) = forget_remainder(&cx.services.ddl, table.id).await {
+        tracing::warn!(%error, table = %table.name, "failed to record the end of ALTER TABLE");
+    }
+    result
+}
+
+/// The jobs that follow an online copy of the table, if there are any. The copy cannot be undone, so they have to run
+/// even if this node fails.
+fn jobs_after_copy(cx: &StatementContext, steps: &[AlterStep]) -> Option<Vec<JobKind>> {
+    let [AlterStep::Job(JobKind::RebuildTable { .. }), later @ ..] = steps else { return None };
+    let jobs = later.iter().filter_map(|step| match step {
+        AlterStep::Job(kind) => Some(kind.clone()),
+        _ => None,
+    });
+    let jobs: Vec<JobKind> = jobs.collect();
+    (cx.private_schema.is_none() && !jobs.is_empty()).then_some(jobs)
+}
+
+async fn run_in_order(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
     mut steps: Vec<AlterStep>,
     database: &DbInfo,
     table: &TableInfo,
@@ -267,9 +296,13 @@ async fn run_steps(
         hidden_keys.extend(foreign_keys::added_by(&steps).iter().map(|key| key.id));
         hide_new_keys(&mut steps);
     }
+    let after_copy = jobs_after_copy(cx, &steps);
+    let mut jobs_left = after_copy.as_deref();
     for (position, step) in steps.into_iter().enumerate() {
         match step {
             AlterStep::Job(kind) => {
+                let later_jobs = jobs_left;
+                jobs_left = jobs_left.and_then(|jobs| jobs.get(1..));
                 // Later jobs find what the first has made of the table.
                 let planned = planned.take();
                 let numbered = newly_numbered(&kind, table);
@@ -288,11 +321,9 @@ async fn run_steps(
                 let is_irreversible = rebuilds || destroys_values(table, &kind);
                 let has_empty_partitions =
                     matches!(kind, JobKind::AddPartitions { .. } | JobKind::TruncatePartitions { .. });
-                let done = match must_complete {
-                    true => run_to_completion(cx, host, kind, database, table, sql).await,
-                    false => run_planned_job(cx, host, kind, database, Some(table), planned, sql).await,
-                };
-                if let Err(error) = done {
+                let mut options = if must_complete { completing(host) } else { JobOptions::default() };
+                (options.planned, options.later_jobs) = (planned, later_jobs);
+                if let Err(error) = run_job_with(cx, host, kind, database, Some(table), options, sql).await {
                     if let Some(undo) = way_back {
                         run_undo(cx, host, undo, database, table, sql).await?;
                     }

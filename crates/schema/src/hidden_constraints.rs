@@ -1,6 +1,7 @@
 //! Constraints that writers obey, but that are not shown because the stored rows have not been validated.
 //!
-//! A statement publishes or removes those that it adds. If its node fails first, [`ConstraintRecovery`] does.
+//! A statement publishes or removes those that it adds. If its node fails first, [`ConstraintRecovery`] does. Before
+//! that, it runs the jobs that were to follow a copy of the table, which may add such constraints.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +9,10 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tidewater_catalog::{CheckInfo, DbInfo, InfoSchema, Job, JobKind, SchemaState, TableInfo};
 use tidewater_codec::TableId;
-use tidewater_ddl::internal::{DefinitionLock, discard_key, publish_keys};
+use tidewater_ddl::internal::{
+    DefinitionLock, discard_key, due_remainder, forget_remainder, publish_keys, tables_with_remainders,
+};
+use tidewater_ddl::{AlterStep, Ddl, DdlError, JobOptions, foreign_keys};
 use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl};
 use tidewater_statement::{Services, StatementContext};
 use tidewater_types::{ErrorCode, SqlError};
@@ -49,10 +53,10 @@ pub(crate) async fn publish_foreign_keys(
     }
 }
 
-/// Completes the validations whose statements have ended, and so hold no [`DefinitionLock`].
+/// Completes the copies and validations whose statements have ended, and so hold no [`DefinitionLock`].
 #[derive(Debug, Default)]
 pub struct ConstraintRecovery {
-    /// The last schema version that had no hidden constraint.
+    /// The last schema version that had nothing to complete.
     clean_version: Option<i64>,
     retry_times: BTreeMap<TableId, Instant>,
 }
@@ -61,11 +65,16 @@ impl ConstraintRecovery {
     /// The pause between rounds.
     pub const INTERVAL: Duration = Duration::from_secs(2);
 
-    /// Runs one round. It reads nothing from storage unless a constraint is hidden.
+    /// Runs one round. It reads nothing from storage unless the schema has changed or something is incomplete.
     pub fn round<'a>(&'a mut self, services: &'a Services) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
             let mut result = Ok(());
-            for table in self.due_tables(&services.schema()) {
+            let schema = services.schema();
+            if self.clean_version == Some(schema.version()) {
+                return result;
+            }
+            let recorded = tables_with_remainders(&services.ddl).await.map_err(from_ddl)?;
+            for table in self.due_tables(&schema, recorded) {
                 let lock = DefinitionLock::try_acquire(&services.ddl, table).await.map_err(from_ddl)?;
                 if lock.is_some()
                     && let Err(error) = recover(services, table).await
@@ -78,12 +87,11 @@ impl ConstraintRecovery {
         })
     }
 
-    fn due_tables(&mut self, schema: &InfoSchema) -> Vec<TableId> {
-        if self.clean_version == Some(schema.version()) {
-            return Vec::new();
-        }
+    fn due_tables(&mut self, schema: &InfoSchema, mut due: Vec<TableId>) -> Vec<TableId> {
         let tables = schema.databases().flat_map(|database| schema.tables(database.name.lower()));
-        let mut due: Vec<_> = tables.filter(|table| has_hidden(table)).map(|table| table.id).collect();
+        due.extend(tables.filter(|table| has_hidden(table)).map(|table| table.id));
+        due.sort_unstable();
+        due.dedup();
         self.clean_version = due.is_empty().then_some(schema.version());
         self.retry_times.retain(|_, time| *time > Instant::now());
         due.retain(|table| !self.retry_times.contains_key(table));
@@ -101,7 +109,7 @@ fn locate(schema: &InfoSchema, id: TableId) -> Option<(&DbInfo, &TableInfo)> {
     Some((&**schema.database(database.lower())?, &**table))
 }
 
-/// Validates the hidden constraints of a table, one after the other.
+/// Runs the remaining jobs of a table and validates its hidden constraints, one after the other.
 async fn recover(services: &Services, id: TableId) -> Result<(), SqlError> {
     let ddl = &services.ddl;
     loop {
@@ -111,12 +119,40 @@ async fn recover(services: &Services, id: TableId) -> Result<(), SqlError> {
             return Ok(());
         }
         let schema = ddl.load_latest().await.map_err(from_ddl)?;
+        if resume(ddl, &schema, id).await.map_err(from_ddl)? {
+            continue;
+        }
+        forget_remainder(ddl, id).await.map_err(from_ddl)?;
         let Some((database, table)) = locate(&schema, id) else { return Ok(()) };
         ddl.wait_for_peers().await.map_err(from_ddl)?;
         let Some(kind) = validate_next(services, &schema, database, table).await? else { return Ok(()) };
         let job = Job::new(kind, database, Some(table), RECOVERY_TEXT);
         ddl.run_as_planned(job, Some(table.update_ts), std::future::pending()).await.map_err(from_ddl)?;
     }
+}
+
+/// Runs the next job of an interrupted statement. Returns false if there is none that can run.
+async fn resume(ddl: &Ddl, schema: &InfoSchema, id: TableId) -> Result<bool, DdlError> {
+    let Some((last, jobs)) = due_remainder(ddl, id).await? else { return Ok(false) };
+    let (Some((database, table)), Some((kind, later_jobs))) = (locate(schema, id), jobs.split_first()) else {
+        return Ok(false);
+    };
+    // Neither the table nor the parents of its new keys have been locked since the statement ended.
+    let step = [AlterStep::Job(kind.clone())];
+    if table.update_ts > last.finish_ts
+        || foreign_keys::check_alter_with(false.into(), schema, database, table, &step).is_err()
+    {
+        tracing::warn!(
+            database = %database.name, table = %table.name, job = last.id,
+            "the schema has changed since a statement was interrupted; omitting its remaining clauses"
+        );
+        return Ok(false);
+    }
+    let mut options = JobOptions::default();
+    (options.planned, options.later_jobs) = (Some(table.update_ts), Some(later_jobs));
+    let job = Job::new(kind.clone(), database, Some(table), &last.query);
+    Box::pin(ddl.run_with(job, options, std::future::pending())).await?;
+    Ok(true)
 }
 
 /// Validates the first hidden constraint, and returns the job that records the result.

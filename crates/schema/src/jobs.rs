@@ -60,10 +60,16 @@ pub(crate) async fn run_to_completion(
     table: &TableInfo,
     sql: &str,
 ) -> Result<(), SqlError> {
+    let options = completing(host);
+    run_job_with(cx, host, kind, database, Some(table), options, sql).await
+}
+
+/// The options of [`run_to_completion`].
+pub(crate) fn completing<'a>(host: &mut dyn SchemaHost) -> JobOptions<'a> {
     let mut options = JobOptions::default();
     // A transaction undoes a failed statement as a whole, and skips such jobs.
     options.is_undo = host.schema_changes().is_none();
-    run_job_with(cx, host, kind, database, Some(table), options, sql).await
+    options
 }
 
 /// Runs a short job after a change that cannot be undone. KILL stops it only if it is blocked.

@@ -71,7 +71,7 @@ impl Planner<'_> {
         table.refresh_key_flags();
         table.row_ids_repeat = false;
         table.caching = old.caching;
-        // A copy continues after a restart, but the later jobs of its statement are then never submitted.
+        // Their own jobs come later, and a temporary table has none.
         for change in self.steps.iter().filter_map(Planned::change) {
             match change {
                 JobKind::AlterTableComment { comment } => table.comment.clone_from(comment),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidewater_codec::meta_key;
-use tidewater_ddl::internal::NOT_ROLLED_BACK;
+use tidewater_ddl::internal::{NOT_ROLLED_BACK, tables_with_remainders};
 use tidewater_session::{Database, RowApplier};
 use tidewater_types::SqlError;
 use tokio::task::JoinHandle;
@@ -196,6 +196,35 @@ fn a_copy_whose_node_was_lost_has_the_new_table_options() {
         let definition = values(&mut session, "SHOW CREATE TABLE t").await;
         assert!(!definition.contains("latin1") && definition.contains("COMMENT='new'"), "{definition}");
     });
+}
+
+#[test]
+fn a_copy_whose_node_was_lost_is_followed_by_the_other_clauses_unless_it_fails() {
+    const ALTER: &str = "ALTER TABLE t MODIFY id INT, ADD FOREIGN KEY (a) REFERENCES p (id), RENAME TO u,
+        TTL = seen + INTERVAL 1 DAY";
+    for (id, is_applied) in [("1", true), ("9999999999", false)] {
+        simulate(1, async {
+            let cluster = Cluster::new(1, calm()).await;
+            let (owner, other) = (cluster.sql(0).await, cluster.sql(1).await);
+            let mut session = owner.session();
+            let setup = "CREATE TABLE p (id INT PRIMARY KEY); INSERT INTO p VALUES (1);
+                CREATE TABLE t (id BIGINT, a INT, seen DATETIME, PRIMARY KEY (id) CLUSTERED)";
+            ok(&mut session, setup).await;
+            ok(&mut session, &format!("BEGIN; INSERT INTO t VALUES ({id}, 1, NULL)")).await;
+            let alter = other.spawn(ALTER);
+            sleep(Duration::from_secs(1)).await;
+            other.database.close().await;
+            alter.await.unwrap().unwrap_err();
+            ok(&mut session, "COMMIT").await;
+            sleep(Duration::from_secs(20)).await;
+            let name = if is_applied { "u" } else { "t" };
+            let definition = values(&mut session, &format!("SHOW CREATE TABLE {name}")).await;
+            for clause in ["`id` int", KEY_ON_A, "TTL"] {
+                assert_eq!(definition.contains(clause), is_applied, "{definition}");
+            }
+            assert!(tables_with_remainders(&owner.database.services().ddl).await.unwrap().is_empty());
+        });
+    }
 }
 
 #[test]
@@ -492,6 +521,8 @@ fn a_kill_after_a_rebuild_reports_that_changes_remain() {
         let error = alter.await.unwrap();
         assert!(error.code == 1317 && error.message.ends_with(NOT_ROLLED_BACK), "{error}");
         assert!(values(&mut holder, "COMMIT; SHOW CREATE TABLE t").await.contains("AUTO_INCREMENT"));
+        sleep(Duration::from_secs(10)).await;
+        assert!(!values(&mut holder, "SHOW CREATE TABLE t").await.contains("FOREIGN KEY"));
     });
 }
 

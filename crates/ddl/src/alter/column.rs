@@ -261,9 +261,7 @@ impl Planner<'_> {
         if old.is_generated() != column.is_generated() || is_numbered {
             self.rebuild();
         }
-        if !column.field_type.is_string() {
-            self.remove_prefixes(&old.name);
-        }
+        self.remove_prefixes(&old, &column.field_type);
         // An integer key that needs a copy becomes an index here, and is then checked as one.
         self.check_retype(&old, &column);
         check_indexed_type(&self.table, &old.name, &column)?;
@@ -298,11 +296,16 @@ impl Planner<'_> {
         parts.checks.iter().try_for_each(|check| self.add_check(check, Some(column.name.as_str())))
     }
 
-    /// Makes indexes cover the whole column, whose new type has no prefixes.
-    fn remove_prefixes(&mut self, column: &CiName) {
+    /// Makes indexes cover the whole column if its new type has no prefixes, or becomes as short as theirs. A prefix
+    /// that stayed would apply again when the column is widened.
+    fn remove_prefixes(&mut self, old: &ColumnInfo, new: &FieldType) {
+        let is_shortened = !new.is_blob()
+            && (old.field_type.is_blob() || new.length < old.field_type.length)
+            && !self.table.id.is_temporary();
         let mut changed = false;
         for part in self.table.indices.iter_mut().flat_map(|index| &mut index.columns) {
-            if part.name == *column && part.is_prefix() {
+            let is_obsolete = !new.is_string() || (is_shortened && new.length <= part.length);
+            if part.name == old.name && part.is_prefix() && is_obsolete {
                 (part.length, changed) = (tidewater_catalog::FULL_LENGTH, true);
             }
         }

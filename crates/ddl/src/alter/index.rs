@@ -3,8 +3,8 @@
 use tidewater_catalog::{CiName, IndexInfo, JobKind, TableInfo};
 use tidewater_codec::IndexId;
 use tidewater_parser::ast::{self, IndexDef, IndexKind};
+use tidewater_types::ErrorCode;
 use tidewater_types::internal::portable_name;
-use tidewater_types::{ErrorCode, TypeFlags};
 
 use super::{Planner, no_such_key};
 use crate::define::{
@@ -31,11 +31,10 @@ impl Planner<'_> {
         if definition.kind == IndexKind::Primary
             && let Some(column) = first_nullable(&self.table, definition)
         {
-            // MySQL turns the columns NOT NULL; rows with NULL make it fail.
-            let mut changed = self.column(&column)?.clone();
-            changed.field_type.flags |= TypeFlags::NOT_NULL;
-            self.fill_if_new(&mut changed);
-            self.replace_column(&column, changed)?;
+            // The columns become NOT NULL as by MODIFY, which replaces NULL values outside strict mode.
+            let mut old = self.column(&column)?.clone();
+            self.fill_if_new(&mut old);
+            self.retype_column(&old, old.field_type.clone().not_null())?;
             return self.add_index_definition(definition);
         }
         if definition.kind == IndexKind::Primary {

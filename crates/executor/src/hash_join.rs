@@ -222,7 +222,15 @@ impl HashJoin {
         }
         let mut reserved = 0;
         let mut repeats = self.repeats();
-        while let Some(mut chunk) = self.build.next().await? {
+        loop {
+            let mut chunk = match self.build.next().await {
+                Ok(Some(chunk)) => chunk,
+                Ok(None) => break,
+                Err(ExecError::MoreThanOneRow) if self.core.preserves_probe() => {
+                    return self.fail_if_subquery_is_needed().await;
+                }
+                Err(error) => return Err(error),
+            };
             if let Some(repeats) = &mut repeats {
                 chunk = repeats.remove_from(&chunk)?;
                 if chunk.is_empty() {
@@ -251,6 +259,16 @@ impl HashJoin {
         // The probe side can start reading while the table is built.
         self.open_probe(Some(held.segments())).await?;
         Ok(State::Probing { table: Arc::new(self.index(held)?), current: None })
+    }
+
+    /// A scalar subquery is computed before the rows that show it, but may fail only if there is such a row.
+    async fn fail_if_subquery_is_needed(&mut self) -> Result<State, ExecError> {
+        while let Some(chunk) = self.probe.next().await? {
+            if !chunk.is_empty() {
+                return Err(ExecError::MoreThanOneRow);
+            }
+        }
+        Ok(State::Done)
     }
 
     fn index(&mut self, held: HeldRows) -> Result<Built, ExecError> {

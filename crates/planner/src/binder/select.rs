@@ -279,19 +279,21 @@ impl Binder<'_> {
             Some(ast::Expr::Aggregate(call)) if !forms_group(call) => false,
             _ => reads_unselected.get(position) == Some(&true),
         };
-        self.last_ungrouped_scope = (!grouped).then_some(input);
-        self.project(plan, exprs, columns, by, select.distinct, is_checked).map_err(|error| match error {
-            PlanError::OrderNotSelected { position, .. }
-                if order_by.get(position - 1).is_some_and(|item| has_aggregate(&item.expr)) =>
-            {
-                PlanError::Sql(AGGREGATE_NOT_SELECTED.with(&[&position]))
-            }
-            other => other,
-        })
+        let refusal = |index: usize, column: &ColumnRef| {
+            let position = index + 1;
+            is_checked(index).then(|| match order_by.get(index) {
+                Some(item) if has_aggregate(&item.expr) => {
+                    PlanError::Sql(AGGREGATE_NOT_SELECTED.with(&[&position]))
+                }
+                _ => PlanError::OrderNotSelected { position, column: input.path_of(column) },
+            })
+        };
+        self.last_ungrouped_scope = (!grouped).then(|| Rc::clone(&input));
+        self.project(plan, exprs, columns, by, select.distinct, refusal)
     }
 
     /// The select list as a projection, then DISTINCT, then ORDER BY; order expressions that are not in the list become
-    /// further columns.
+    /// further columns. `refusal` gives the error, if any, for a sort key of DISTINCT that reads an unselected column.
     fn project(
         &mut self,
         plan: Logical,
@@ -299,7 +301,7 @@ impl Binder<'_> {
         mut columns: Vec<ScopeColumn>,
         order: Vec<(Expr, bool)>,
         distinct: bool,
-        is_checked: impl Fn(usize) -> bool,
+        refusal: impl Fn(usize, &ColumnRef) -> Option<PlanError>,
     ) -> Result<Bound, PlanError> {
         let visible = exprs.len();
         let mut schema: Vec<ColumnRef> = Vec::new();
@@ -333,10 +335,10 @@ impl Binder<'_> {
                         }
                         Err(column) => column,
                     };
-                    if is_checked(position)
+                    if let Some(error) = refusal(position, &column)
                         && !ranks_selected_columns(&expr, &exprs[..visible], &schema[..visible])
                     {
-                        return Err(PlanError::OrderNotSelected { position: position + 1, column });
+                        return Err(error);
                     }
                     schema.push(self.computed_column(expr.field_type()));
                     exprs.push(expr);
@@ -614,7 +616,7 @@ fn position_repeated(key: &ast::Expr, items: &[Item<'_>], exprs: &[Expr]) -> Opt
 }
 
 /// The expression over the columns of a select list; `Err` names a column that the list does not tell.
-fn over_output(expr: &Expr, selected: &[Expr], schema: &[ColumnRef]) -> Result<Expr, String> {
+fn over_output(expr: &Expr, selected: &[Expr], schema: &[ColumnRef]) -> Result<Expr, Box<ColumnRef>> {
     let expr = expr.clone().transform(&mut |expr| match selected.iter().position(|own| same(own, &expr)) {
         Some(position) => Expr::Column(schema[position].clone()),
         None => from_displayed(expr, selected.iter().zip(schema)),
@@ -622,7 +624,7 @@ fn over_output(expr: &Expr, selected: &[Expr], schema: &[ColumnRef]) -> Result<E
     let mut missing = None;
     expr.columns(&mut |column| {
         if missing.is_none() && !schema.iter().any(|own| own.unique_id == column.unique_id) {
-            missing = Some(column.name.to_string());
+            missing = Some(Box::new(column.clone()));
         }
     });
     missing.map_or(Ok(expr), Err)

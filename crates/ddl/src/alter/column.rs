@@ -17,7 +17,9 @@ use crate::define::{
     parse_expression, refuse, store_literal,
 };
 use crate::error::{DdlError, reject};
-use crate::reorg::{is_kept, needs_reorganization, recomputes, replaces_values, zoned_values};
+use crate::reorg::{
+    changes_values, is_kept, needs_reorganization, recomputes, replaces_values, zoned_values,
+};
 
 impl Planner<'_> {
     pub(super) fn add_column(
@@ -270,7 +272,7 @@ impl Planner<'_> {
             return Err(unknown_column(old_name, &self.table));
         }
         let position = self.position(position)?;
-        let change = Some(Box::new(self.column_change()));
+        let change = Some(Box::new(self.change_of(&old, &column.field_type)));
         self.job(JobKind::ModifyColumn {
             old_name: old.name.clone(),
             column: Box::new(ColumnInfo { change, ..column.clone() }),
@@ -451,7 +453,7 @@ impl Planner<'_> {
 
     /// Gives a column another type, and leaves all else.
     pub(super) fn retype_column(&mut self, old: &ColumnInfo, field_type: FieldType) -> Result<(), DdlError> {
-        let change = Some(Box::new(self.column_change()));
+        let change = Some(Box::new(self.change_of(old, &field_type)));
         let mut column = ColumnInfo { field_type, change, ..old.clone() };
         // A default is recorded in UTF-8, and a binary string keeps the bytes of the old character set.
         if old.field_type.is_text()
@@ -475,6 +477,16 @@ impl Planner<'_> {
         }
         let time_zone = portable_name(&convert.time_zone);
         ColumnChange { sql_mode, time_zone, now_micros: convert.now_micros }
+    }
+
+    /// The rules for one column. Dates that are only checked for NULL stay, although the SQL mode may refuse them.
+    fn change_of(&self, old: &ColumnInfo, new: &FieldType) -> ColumnChange {
+        let mut rules = self.column_change();
+        if new.is_time() && !old.is_generated() && !changes_values(&old.field_type, new) {
+            rules.sql_mode.remove(SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE);
+            rules.sql_mode.insert(SqlMode::ALLOW_INVALID_DATES);
+        }
+        rules
     }
 
     /// A column whose description changes and whose stored values stay.

@@ -6,7 +6,7 @@
 //! single table, or a join that multiplies rows, is: each place then has the tables' indexes and its own filters.
 //! A volatile table that MySQL materializes is also shared if its only place is read repeatedly.
 
-use std::cell::RefCell;
+use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -102,6 +102,16 @@ impl CommonTable {
     pub(super) fn within_itself(&self, visible: usize, working: recursion::WorkingRows) -> CommonTable {
         CommonTable { visible, working: Some(working), shared: Rc::default(), ..self.clone() }
     }
+}
+
+/// The query of the shared table with this number, if it belongs to a WITH of these tables.
+pub(super) fn shared_plan(tables: &[CommonTable], number: u64) -> Option<Ref<'_, Logical>> {
+    tables.iter().find_map(|common| {
+        let found = Ref::filter_map(common.shared.borrow(), |shared| {
+            shared.iter().find(|table| table.number == number).map(|table| &table.plan)
+        });
+        found.ok()
+    })
 }
 
 impl Binder<'_> {

@@ -6,12 +6,13 @@
 //! a derived table (its own groups) determine its columns; the inputs of a generated column determine it. Aggregate
 //! results are columns of the grouping itself and always allowed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::{JoinKind, ScanColumn};
 use tidewater_types::{SqlMode, TypeFlags, deeper};
 
+use super::common_table::{CommonTable, shared_plan};
 use super::merged_digits::{from_displayed, is_exact_form};
 use super::variables::varies_by_itself;
 use super::{Scope, ScopeColumn};
@@ -37,7 +38,12 @@ pub(super) struct Grouping {
 
 impl Grouping {
     /// For groups of the aggregation `plan`: the keys, each with the column that shows it.
-    pub(super) fn new(shown: &[(Expr, ColumnRef)], plan: &Logical, mode: SqlMode) -> Self {
+    pub(super) fn new(
+        shown: &[(Expr, ColumnRef)],
+        plan: &Logical,
+        mode: SqlMode,
+        common_tables: &[CommonTable],
+    ) -> Self {
         let keys: Vec<Expr> = shown.iter().map(|(key, _)| key.clone()).collect();
         let enabled = mode.contains(SqlMode::ONLY_FULL_GROUP_BY);
         let Logical::Aggregation(agg) = plan else {
@@ -54,7 +60,7 @@ impl Grouping {
         let input = agg.child.column_ids();
         let mut determined: BTreeSet<u64> = agg.group_by.iter().map(|(_, column)| column.unique_id).collect();
         if enabled {
-            close(&agg.child, &mut determined);
+            Tracer { common_tables, known: BTreeMap::new() }.close(&agg.child, &mut determined);
         }
         // With ROLLUP even a constant key is NULL in some rows.
         let is_rollup = matches!(agg.child, Logical::Expand(_));
@@ -206,134 +212,164 @@ fn collect_checked(expr: &Expr, ids: &mut BTreeSet<u64>) {
     }
 }
 
-/// Adds all that is determined by what is.
-fn close(plan: &Logical, determined: &mut BTreeSet<u64>) {
-    loop {
-        let before = determined.len();
-        follow(plan, determined, &[]);
-        if determined.len() == before {
-            return;
+/// Follows functional dependencies through a plan.
+struct Tracer<'a> {
+    common_tables: &'a [CommonTable],
+    /// For a shared table, and whether each of its columns is given: whether each is determined. Without this, a chain
+    /// of tables that each read the one before twice would cost 2^n.
+    known: BTreeMap<(u64, Vec<bool>), Vec<bool>>,
+}
+
+impl Tracer<'_> {
+    /// Adds all that is determined by what is.
+    fn close(&mut self, plan: &Logical, determined: &mut BTreeSet<u64>) {
+        loop {
+            let before = determined.len();
+            self.follow(plan, determined, &[]);
+            if determined.len() == before {
+                return;
+            }
         }
     }
-}
 
-/// `above` are conditions that the plan's rows must fulfil: a column they test is not NULL in those that count.
-fn follow(plan: &Logical, determined: &mut BTreeSet<u64>, above: &[&Expr]) {
-    deeper(|| follow_here(plan, determined, above));
-}
+    /// `above` are conditions that the plan's rows must fulfil: a column they test is not NULL in those that count.
+    fn follow(&mut self, plan: &Logical, determined: &mut BTreeSet<u64>, above: &[&Expr]) {
+        deeper(|| self.follow_here(plan, determined, above));
+    }
 
-fn follow_here(plan: &Logical, determined: &mut BTreeSet<u64>, above: &[&Expr]) {
-    let is_determined = |key: &BTreeSet<u64>, known: &BTreeSet<u64>| key.is_subset(known);
-    match plan {
-        Logical::DataSource(source) => {
-            let is_not_null = |id: u64| {
-                let column = BTreeSet::from([id]);
-                above.iter().any(|condition| rejects_nulls(condition, &column))
-            };
-            let keys = source.unique_keys_where(&is_not_null);
-            if keys.iter().any(|key| is_determined(key, determined)) {
-                determined.extend(source.all_columns.iter().map(|(_, column)| column.unique_id));
-            }
-            follow_generated(source, determined);
-        }
-        Logical::Aggregation(_) | Logical::Dual { .. } | Logical::WorkingTable { .. } => {
-            // What holds among the keys before grouping holds among the groups, but not in the totals of a ROLLUP.
-            if let Logical::Aggregation(agg) = plan
-                && !matches!(agg.child, Logical::Expand(_))
-            {
-                let keys: Vec<_> = agg.group_by.iter().map(|(key, column)| (key, column)).collect();
-                follow_outputs(&agg.child, &keys, determined, &[]);
-            }
-            if plan.unique_keys().iter().any(|key| is_determined(key, determined)) {
-                determined.extend(plan.column_ids());
-            }
-        }
-        Logical::Generate(call) if call.is_call() => {
-            follow(&call.child, determined, above);
-            if call.args.iter().all(|arg| covered_by(arg, determined)) {
-                determined.insert(call.columns[0].unique_id);
-            }
-        }
-        Logical::Window(window) => {
-            follow(&window.child, determined, above);
-            if plan.unique_keys().iter().any(|key| is_determined(key, determined)) {
-                determined.extend(plan.column_ids());
-            }
-        }
-        Logical::Selection { child, conditions } => {
-            let above: Vec<&Expr> = above.iter().copied().chain(conditions).collect();
-            follow(child, determined, &above);
-            equate(conditions, determined);
-        }
-        Logical::Projection { child, exprs, schema } => {
-            let outputs: Vec<_> = exprs.iter().zip(schema).collect();
-            follow_outputs(child, &outputs, determined, above);
-        }
-        Logical::Join(join) => {
-            let on = if join.kind == JoinKind::Inner { join.conditions.as_slice() } else { &[] };
-            let above: Vec<&Expr> = above.iter().copied().chain(on).collect();
-            follow(&join.left, determined, &above);
-            follow(&join.right, determined, &above);
-            match join.kind {
-                JoinKind::Inner => equate(&join.conditions, determined),
-                // The inner side's row (or its absence) follows from the outer side's columns, one way only.
-                JoinKind::LeftOuter | JoinKind::RightOuter if !join.conditions.is_empty() => {
-                    let (outer, padded) = if join.kind == JoinKind::LeftOuter {
-                        (&join.left, &join.right)
-                    } else {
-                        (&join.right, &join.left)
-                    };
-                    let mut inner = determined.clone();
-                    equate(&join.conditions, &mut inner);
-                    close(padded, &mut inner);
-                    determined.extend(inner.difference(&outer.column_ids()));
+    fn follow_here(&mut self, plan: &Logical, determined: &mut BTreeSet<u64>, above: &[&Expr]) {
+        let is_determined = |key: &BTreeSet<u64>, known: &BTreeSet<u64>| key.is_subset(known);
+        match plan {
+            Logical::DataSource(source) => {
+                let is_not_null = |id: u64| {
+                    let column = BTreeSet::from([id]);
+                    above.iter().any(|condition| rejects_nulls(condition, &column))
+                };
+                let keys = source.unique_keys_where(&is_not_null);
+                if keys.iter().any(|key| is_determined(key, determined)) {
+                    determined.extend(source.all_columns.iter().map(|(_, column)| column.unique_id));
                 }
-                JoinKind::LeftOuter if join.apply || matches!(join.right, Logical::MaxOneRow { .. }) => {
+                follow_generated(source, determined);
+            }
+            Logical::Aggregation(_) | Logical::Dual { .. } | Logical::WorkingTable { .. } => {
+                // What holds among the keys before grouping holds among the groups, but not in the totals of a ROLLUP.
+                if let Logical::Aggregation(agg) = plan
+                    && !matches!(agg.child, Logical::Expand(_))
+                {
+                    let keys: Vec<_> = agg.group_by.iter().map(|(key, column)| (key, column)).collect();
+                    self.follow_outputs(&agg.child, &keys, determined, &[]);
+                }
+                if let Logical::WorkingTable { table, schema, .. } = plan {
+                    self.follow_shared(*table, schema, determined);
+                }
+                if plan.unique_keys().iter().any(|key| is_determined(key, determined)) {
+                    determined.extend(plan.column_ids());
+                }
+            }
+            Logical::Generate(call) if call.is_call() => {
+                self.follow(&call.child, determined, above);
+                if call.args.iter().all(|arg| covered_by(arg, determined)) {
+                    determined.insert(call.columns[0].unique_id);
+                }
+            }
+            Logical::Window(window) => {
+                self.follow(&window.child, determined, above);
+                if plan.unique_keys().iter().any(|key| is_determined(key, determined)) {
+                    determined.extend(plan.column_ids());
+                }
+            }
+            Logical::Selection { child, conditions } => {
+                let above: Vec<&Expr> = above.iter().copied().chain(conditions).collect();
+                self.follow(child, determined, &above);
+                equate(conditions, determined);
+            }
+            Logical::Projection { child, exprs, schema } => {
+                let outputs: Vec<_> = exprs.iter().zip(schema).collect();
+                self.follow_outputs(child, &outputs, determined, above);
+            }
+            Logical::Join(join) => {
+                let on = if join.kind == JoinKind::Inner { join.conditions.as_slice() } else { &[] };
+                let above: Vec<&Expr> = above.iter().copied().chain(on).collect();
+                self.follow(&join.left, determined, &above);
+                self.follow(&join.right, determined, &above);
+                match join.kind {
+                    JoinKind::Inner => equate(&join.conditions, determined),
+                    // The inner side's row (or its absence) follows from the outer side's columns, one way only.
+                    JoinKind::LeftOuter | JoinKind::RightOuter if !join.conditions.is_empty() => {
+                        let (outer, padded) = if join.kind == JoinKind::LeftOuter {
+                            (&join.left, &join.right)
+                        } else {
+                            (&join.right, &join.left)
+                        };
+                        let mut inner = determined.clone();
+                        equate(&join.conditions, &mut inner);
+                        self.close(padded, &mut inner);
+                        determined.extend(inner.difference(&outer.column_ids()));
+                    }
+                    JoinKind::LeftOuter if join.apply || matches!(join.right, Logical::MaxOneRow { .. }) => {
+                        determined.extend(join.right.column_ids());
+                    }
+                    _ => {}
+                }
+                if let Some(mark) = &join.mark
+                    && join.conditions.iter().all(|condition| {
+                        let ids = column_ids(condition);
+                        let left = join.left.column_ids();
+                        ids.intersection(&left).all(|id| determined.contains(id))
+                    })
+                {
+                    determined.insert(mark.unique_id);
+                }
+                let single = join.right.unique_keys().iter().any(BTreeSet::is_empty);
+                if single && join.kind == JoinKind::LeftOuter && join.conditions.is_empty() {
                     determined.extend(join.right.column_ids());
                 }
-                _ => {}
             }
-            if let Some(mark) = &join.mark
-                && join.conditions.iter().all(|condition| {
-                    let ids = column_ids(condition);
-                    let left = join.left.column_ids();
-                    ids.intersection(&left).all(|id| determined.contains(id))
-                })
-            {
-                determined.insert(mark.unique_id);
-            }
-            let single = join.right.unique_keys().iter().any(BTreeSet::is_empty);
-            if single && join.kind == JoinKind::LeftOuter && join.conditions.is_empty() {
-                determined.extend(join.right.column_ids());
-            }
-        }
-        _ => {
-            for child in plan.children() {
-                follow(child, determined, &[]);
+            _ => {
+                for child in plan.children() {
+                    self.follow(child, determined, &[]);
+                }
             }
         }
     }
-}
 
-/// Follows both ways: an output determines the column that it shows, and is determined with its inputs.
-fn follow_outputs(
-    child: &Logical,
-    outputs: &[(&Expr, &ColumnRef)],
-    determined: &mut BTreeSet<u64>,
-    above: &[&Expr],
-) {
-    for &(expr, column) in outputs {
-        if let Expr::Column(source) = expr
-            && determined.contains(&column.unique_id)
-        {
-            determined.insert(source.unique_id);
+    /// Follows both ways: an output determines the column that it shows, and is determined with its inputs.
+    fn follow_outputs(
+        &mut self,
+        child: &Logical,
+        outputs: &[(&Expr, &ColumnRef)],
+        determined: &mut BTreeSet<u64>,
+        above: &[&Expr],
+    ) {
+        for &(expr, column) in outputs {
+            if let Expr::Column(source) = expr
+                && determined.contains(&column.unique_id)
+            {
+                determined.insert(source.unique_id);
+            }
+        }
+        self.follow(child, determined, above);
+        for &(expr, column) in outputs {
+            if covered_by(expr, determined) {
+                determined.insert(column.unique_id);
+            }
         }
     }
-    follow(child, determined, above);
-    for &(expr, column) in outputs {
-        if covered_by(expr, determined) {
-            determined.insert(column.unique_id);
+
+    /// Follows the query of a common table expression that several places read. `schema` is that of one place.
+    fn follow_shared(&mut self, table: u64, schema: &[ColumnRef], determined: &mut BTreeSet<u64>) {
+        let Some(plan) = shared_plan(self.common_tables, table) else { return };
+        let given: Vec<bool> = schema.iter().map(|column| determined.contains(&column.unique_id)).collect();
+        let key = (table, given);
+        if !self.known.contains_key(&key) {
+            let ids: Vec<u64> = plan.schema().iter().map(|column| column.unique_id).collect();
+            let mut inner: BTreeSet<u64> =
+                ids.iter().zip(&key.1).filter(|(_, is_given)| **is_given).map(|(id, _)| *id).collect();
+            self.close(&plan, &mut inner);
+            self.known.insert(key.clone(), ids.iter().map(|id| inner.contains(id)).collect());
         }
+        let found = schema.iter().zip(&self.known[&key]).filter(|(_, is_determined)| **is_determined);
+        determined.extend(found.map(|(column, _)| column.unique_id));
     }
 }
 

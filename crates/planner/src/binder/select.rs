@@ -117,7 +117,7 @@ impl Binder<'_> {
                 Rc::make_mut(&mut env.scope).make_nullable();
                 items = self.expand_items(select, &env.scope)?;
             }
-            grouping = Some(Grouping::new(&keys, &env.plan, self.cx.eval.sql_mode()));
+            grouping = Some(Grouping::new(&keys, &env.plan, self.cx.eval.sql_mode(), &self.common_tables));
             rollup = kept.map(|kept| Rc::new(Rollup { keys, kept }));
         }
         let env_aggregates = grouped.then_some(aggregates.as_slice());

@@ -59,9 +59,8 @@ impl ResourceUsage {
 
     /// Applies changed limits to open connections and forgets dropped accounts.
     pub fn update(&self, accounts: &Accounts) {
-        self.0.lock().retain(|(user, host), meter| {
-            accounts.find(user, host).inspect(|account| meter.set_limits(account.limits)).is_some()
-        });
+        let limits: BTreeMap<_, _> = accounts.users.iter().map(|own| (own.name(), own.limits)).collect();
+        self.0.lock().retain(|name, meter| limits.get(name).inspect(|own| meter.set_limits(**own)).is_some());
     }
 
     /// Resets the hourly counters, as `FLUSH USER_RESOURCES` does.

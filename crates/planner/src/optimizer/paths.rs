@@ -444,8 +444,10 @@ impl Optimizer<'_> {
 
 /// The rows of a value that the statistics of a column do not list: an eighth of those of an average value. That is
 /// little for a column that names things, and too little for a scan of all rows to be cheaper than the index.
+/// A column that had only NULL values usually names the owner of a row, so it counts as unique.
 fn unseen_rows(column: &ColumnStats, table_rows: f64) -> f64 {
-    (table_rows / column.ndv.max(1.0) / 8.0).min(UNSEEN_ROWS_MAX)
+    let distinct = if column.ndv == 0.0 { table_rows } else { column.ndv };
+    (table_rows / distinct.max(1.0) / 8.0).min(UNSEEN_ROWS_MAX)
 }
 
 fn asks_for_null(condition: &Expr, column: &RangeColumn) -> bool {

@@ -48,37 +48,6 @@ impl Binder<'_> {
         Ok(call)
     }
 
-    /// As in MySQL, an operator compares a DATE with the day of a text if both come from the rows of tables. With a
-    /// constant or a subquery, the time of day counts.
-    pub(super) fn compare_days(&self, scope: &Scope, mut comparison: Expr) -> Expr {
-        let reads_table = |side: &Expr| {
-            side.contains(&|part| match part {
-                Expr::Column(ColumnRef { unique_id, .. }) | Expr::Correlated { unique_id, .. } => {
-                    let scopes = std::iter::once(scope).chain(self.outer.iter().map(|block| &*block.scope));
-                    scopes.flat_map(|scope| &scope.columns).any(|own| own.column.unique_id == *unique_id)
-                }
-                _ => false,
-            })
-        };
-        // An expression of a table definition must keep giving the values that its indexes contain.
-        if !self.in_stored_expr
-            && let Expr::Function(call) = &mut comparison
-            && let [left, right] = &mut call.args[..]
-        {
-            let (date, text) =
-                if left.field_type_ref().code == TypeCode::Date { (left, right) } else { (right, left) };
-            if date.field_type_ref().code == TypeCode::Date
-                && let Expr::Function(cast) = text
-                && cast.function.name == "cast_compared"
-                && reads_table(date)
-                && cast.args.iter().all(reads_table)
-            {
-                cast.field_type = FieldType::date();
-            }
-        }
-        comparison
-    }
-
     /// As a conjunct of WHERE, `IS NULL` also finds `0000-00-00` in a DATE or DATETIME column that is declared NOT
     /// NULL, as in MySQL.
     pub(super) fn find_zero_dates(&self, scope: &Scope, condition: &mut Expr) -> Result<(), PlanError> {

@@ -373,7 +373,6 @@ impl Binder<'_> {
                 let (name, mut args) = (operator_name(op), vec![left, right]);
                 self.convert_numbers(&env.scope, name, &mut args, [written.0, written.1]);
                 let comparison = self.compare(name, args)?;
-                let comparison = self.compare_days(&env.scope, comparison);
                 Ok(in_declared_digits(env, [written.0, written.1], comparison))
             }
             op => {
@@ -507,10 +506,7 @@ impl Binder<'_> {
             self.type_compared_parameter(expr, &mut args);
             self.convert_numbers(&env.scope, "in", &mut args, std::iter::once(expr).chain(list));
             let is_in = match list {
-                [item] => {
-                    let equal = self.compare("eq", args)?;
-                    in_declared_digits(env, [expr, item], self.compare_days(&env.scope, equal))
-                }
+                [item] => in_declared_digits(env, [expr, item], self.compare("eq", args)?),
                 _ => self.compare("in", args)?,
             };
             return self.negate_if(is_in, negated);

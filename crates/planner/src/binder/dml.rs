@@ -141,10 +141,18 @@ impl Binder<'_> {
                 let mut bound = self.bind_consumed(source, |binder| binder.bind_query(source))?;
                 self.check_duplicate_names(&named, insert, query)?;
                 self.check_selected_columns(insert, &info, &columns, bound.columns.len() - further.len())?;
+                let target = |at: usize| columns.get(at).map(|offset| &info.columns[*offset].field_type);
                 keep_selected_digits(&mut bound, |at, from| {
-                    columns
-                        .get(at)
-                        .is_some_and(|offset| takes_hidden_digits(&info.columns[*offset].field_type, from))
+                    target(at).is_some_and(|column| takes_hidden_digits(column, from))
+                });
+                convert_selected(&mut bound, |at, _, value| {
+                    let from = value.field_type_ref();
+                    if !(from.is_string() && from.is_unsigned() && target(at).is_some_and(takes_numbers)) {
+                        return None;
+                    }
+                    // A hexadecimal literal becomes a number here, which a parameter in its place cannot.
+                    self.cacheable &= !matches!(value, Expr::Parameter { .. });
+                    matches!(value, Expr::Literal { .. }).then(|| hex_as_number(value.clone()))
                 });
                 (BoundSource::Query(bound), columns)
             }
@@ -685,6 +693,17 @@ pub(super) fn stored_as(mut value: Expr, column: &FieldType) -> Expr {
 
 /// The same for the results that a query computes last, if `takes_digits` accepts their position and type.
 pub(crate) fn keep_selected_digits(query: &mut Bound, takes_digits: impl Fn(usize, &FieldType) -> bool) {
+    convert_selected(query, |number, from, value| {
+        (matches!(value, Expr::Function(_)) && takes_digits(number, from)).then(|| {
+            let mut value = value.clone();
+            keep_hidden_digits(&mut value);
+            value
+        })
+    });
+}
+
+/// Replaces the results that a query computes last. `convert` receives the position, type and expression of each.
+fn convert_selected(query: &mut Bound, mut convert: impl FnMut(usize, &FieldType, &Expr) -> Option<Expr>) {
     let list = match &mut query.plan {
         Logical::Limit { child, .. } => &mut **child,
         plan => plan,
@@ -700,12 +719,14 @@ pub(crate) fn keep_selected_digits(query: &mut Bound, takes_digits: impl Fn(usiz
     };
     let Logical::Projection { exprs, schema, .. } = list else { return };
     for (number, selected) in query.columns.iter_mut().enumerate() {
-        if !takes_digits(number, &selected.column.field_type) || sorted.contains(&selected.column.unique_id) {
+        if sorted.contains(&selected.column.unique_id) {
             continue;
         }
         let position = schema.iter().position(|own| own.unique_id == selected.column.unique_id);
-        if let Some(at) = position.filter(|at| matches!(exprs[*at], Expr::Function(_))) {
-            keep_hidden_digits(&mut exprs[at]);
+        if let Some(at) = position
+            && let Some(value) = convert(number, &selected.column.field_type, &exprs[at])
+        {
+            exprs[at] = value;
             schema[at].field_type = exprs[at].field_type();
             selected.column.field_type = exprs[at].field_type();
         }

@@ -306,7 +306,8 @@ impl Planner<'_> {
             && !self.table.id.is_temporary();
         let mut changed = false;
         for part in self.table.indices.iter_mut().flat_map(|index| &mut index.columns) {
-            let is_obsolete = !new.is_string() || (is_shortened && new.length <= part.length);
+            // As in MySQL, a prefix of a column without characters is refused.
+            let is_obsolete = !new.is_string() || (is_shortened && (1..=part.length).contains(&new.length));
             if part.name == old.name && part.is_prefix() && is_obsolete {
                 (part.length, changed) = (tidewater_catalog::FULL_LENGTH, true);
             }

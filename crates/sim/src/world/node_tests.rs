@@ -212,7 +212,8 @@ fn a_follower_read_above_the_closed_timestamp_is_found() {
 fn direct_prewrites_confirm_shared_and_range_locks_under_faults() {
     let mut confirmed = [0; 2];
     let spared = vec![Incident::ClientCrash, Incident::Operator];
-    let runs = (0..SEEDS).map(|seed| Options {
+    // Few runs confirm shared locks. The search ends with the first that does.
+    let runs = (0..8 * SEEDS).map(|seed| Options {
         spared: spared.clone(),
         clients: 1,
         ..Options::new(seed, Workload::Sql(SqlTable::Families)).replicated()

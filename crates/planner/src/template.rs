@@ -37,7 +37,7 @@ const FEW_ROWS: u64 = 16;
 /// Neither are those of values that occur in less than this share of the rows, and in fewer than this number.
 const RARE_SHARE: f64 = 0.02;
 const RARE_ROWS_MAX: f64 = 128.0;
-/// A row of provisional statistics counts so many times, because a few rows decide which range is locked.
+/// The weight of a row in provisional statistics, where a difference of a few rows decides which range is locked.
 const PROVISIONAL_ROW_WEIGHT: f64 = 8.0;
 /// Each comparison within an OR costs an estimate per execution.
 const COMBINED_COMPARISONS_MAX: usize = 8;

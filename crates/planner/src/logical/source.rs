@@ -15,7 +15,7 @@ use crate::storage::Storage;
 #[derive(Clone, Debug)]
 pub(crate) struct DataSource {
     pub table: TableSource,
-    /// The columns read; rules remove what nobody needs.
+    /// The columns that are read. Rewrite rules remove unused ones.
     pub columns: Vec<(ScanColumn, ColumnRef)>,
     /// All columns the table has, to recognise those that only conditions use.
     pub all_columns: Arc<[(ScanColumn, ColumnRef)]>,

@@ -42,6 +42,18 @@ struct Entry {
     bytes: usize,
     /// `None` until the first scan.
     scanned: Option<TableState>,
+    /// Whether the last scan failed, or its result did not fit.
+    has_failed: bool,
+}
+
+/// The result of a scan, or the reason why there is none.
+type Scanned = Result<Option<TableStats>, String>;
+
+/// The consequences of a scan.
+struct Recorded {
+    affects_plans: bool,
+    /// The reason of a failure, unless the previous scan of the table failed too.
+    new_failure: Option<String>,
 }
 
 #[derive(Clone, Copy)]
@@ -74,18 +86,25 @@ impl Provisional {
         self.tables.write().remove(&table);
     }
 
-    /// Records a scan, and frees the entries of dropped tables. Returns whether plans are affected.
-    fn put(&self, services: &Services, table: TableId, state: TableState, stats: Option<TableStats>) -> bool {
-        let schema = services.schema();
+    pub(crate) fn retain(&self, is_kept: impl Fn(TableId) -> bool) {
+        self.tables.write().retain(|table, _| is_kept(*table));
+    }
+
+    fn put(&self, table: TableId, state: TableState, scanned: Scanned) -> Recorded {
         let mut tables = self.tables.write();
-        let replaced = tables.remove(&table).and_then(|entry| entry.stats);
-        tables.retain(|id, _| schema.table_by_id(*id).is_some());
+        let replaced = tables.remove(&table).unwrap_or_default();
         let used: usize = tables.values().map(|entry| entry.bytes).sum();
-        let stats = stats.filter(|stats| used + stats.memory_size() <= BYTES_MAX);
-        let is_changed = replaced.is_some() || stats.is_some();
-        let bytes = stats.as_ref().map_or(0, TableStats::memory_size);
-        tables.insert(table, Entry { stats: stats.map(Arc::new), bytes, scanned: Some(state) });
-        is_changed
+        let (stats, failure) = match scanned {
+            Ok(Some(stats)) if used + stats.memory_size() > BYTES_MAX => {
+                (None, Some(format!("those of all tables would exceed {} MiB", BYTES_MAX >> 20)))
+            }
+            Ok(stats) => (stats, None),
+            Err(reason) => (None, Some(reason)),
+        };
+        let affects_plans = replaced.stats.is_some() || stats.is_some();
+        let (bytes, has_failed) = (stats.as_ref().map_or(0, TableStats::memory_size), failure.is_some());
+        tables.insert(table, Entry { stats: stats.map(Arc::new), bytes, scanned: Some(state), has_failed });
+        Recorded { affects_plans, new_failure: failure.filter(|_| !replaced.has_failed) }
     }
 }
 
@@ -120,12 +139,23 @@ pub async fn collect_provisional(
             continue;
         }
         let state = TableState::of(statistics, table);
-        let stats = match tokio::time::timeout_at(deadline, scan(home.as_str(), table, open)).await {
-            Ok(Ok(stats)) => stats,
-            Ok(Err(_)) | Err(_) => None,
+        let scanned = match tokio::time::timeout_at(deadline, scan(home.as_str(), table, open)).await {
+            Ok(scanned) => scanned.map_err(|error| error.to_string()),
+            Err(_) => Err(format!("the table was not read within {WAIT_MAX:?}")),
         };
-        if statistics.provisional.put(services, id, state, stats) {
+        // Dropped tables must not take the memory that this one needs.
+        statistics.provisional.retain(|table| services.schema().table_by_id(table).is_some());
+        let recorded = statistics.provisional.put(id, state, scanned);
+        if recorded.affects_plans {
             statistics.invalidate_plans();
+        }
+        if let Some(reason) = recorded.new_failure {
+            tracing::warn!(
+                database = %home,
+                table = %table.name,
+                %reason,
+                "no provisional statistics; statements may lock wider ranges until the table is analyzed"
+            );
         }
     }
 }
@@ -156,4 +186,57 @@ fn columns_to_read(table: &TableInfo) -> Vec<&ColumnInfo> {
         !is_large || parts().any(|part| part.offset == column.offset)
     };
     table.public_columns().filter(is_wanted).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use tidewater_codec::ColumnId;
+    use tidewater_stats::ColumnStats;
+
+    use super::*;
+
+    const STATE: TableState = TableState { update_ts: 1, modified_rows: 10 };
+
+    fn of_size(bytes: usize) -> TableStats {
+        let mut stats = TableStats::pseudo();
+        let cells = vec![0; bytes - stats.memory_size() - size_of::<ColumnStats>()];
+        stats.columns.insert(ColumnId(1), ColumnStats { cells, ..ColumnStats::default() });
+        stats
+    }
+
+    #[test]
+    fn a_series_of_failures_is_reported_once() {
+        let provisional = Provisional::default();
+        let put = |scanned: Scanned| {
+            let recorded = provisional.put(TableId(1), STATE, scanned);
+            (recorded.affects_plans, recorded.new_failure)
+        };
+        assert_eq!(put(Err("first".to_owned())), (false, Some("first".to_owned())));
+        assert_eq!(put(Err("second".to_owned())), (false, None));
+        assert_eq!(put(Ok(Some(TableStats::pseudo()))), (true, None));
+        assert_eq!(put(Err("third".to_owned())), (true, Some("third".to_owned())));
+        assert_eq!(put(Ok(None)), (false, None), "an empty or large table is no failure");
+    }
+
+    #[test]
+    fn all_tables_share_one_limit_of_memory() {
+        let provisional = Provisional::default();
+        let put = |table: TableId, bytes: usize| {
+            let recorded = provisional.put(table, STATE, Ok(Some(of_size(bytes))));
+            (provisional.request(table).is_some(), recorded.new_failure.is_some())
+        };
+        let (one, other, half) = (TableId(1), TableId(2), BYTES_MAX / 2);
+        assert_eq!(put(one, half), (true, false));
+        assert_eq!(put(other, half + 1), (false, true));
+        assert_eq!(put(other, half), (true, false));
+        assert_eq!(put(other, half), (true, false), "replaced statistics do not count");
+        provisional.retain(|table| table != one);
+        assert_eq!(put(other, BYTES_MAX), (true, false));
+    }
+
+    #[test]
+    fn a_scan_is_outdated_by_a_new_definition_or_twice_the_changes() {
+        let outdates = |update_ts, modified_rows| TableState { update_ts, modified_rows }.outdates(STATE);
+        assert_eq!([outdates(1, 20), outdates(1, 21), outdates(2, 10)], [false, true, true]);
+    }
 }

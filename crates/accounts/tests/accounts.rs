@@ -138,6 +138,26 @@ fn limits_apply_to_open_connections_and_per_hour() {
 }
 
 #[test]
+fn an_update_gives_each_account_its_own_limits_and_forgets_dropped_ones() {
+    let create = "CREATE USER u, v WITH MAX_USER_CONNECTIONS 1";
+    let (accounts, usage, globals) = (after(&[create]), ResourceUsage::default(), GlobalVariables::new(""));
+    let connect = |name: &str| usage.connect(accounts.find(name, "%").unwrap(), &globals.values(), 0);
+    let permits = ["u", "v"].map(|name| connect(name).unwrap());
+    let read = || permits.each_ref().map(|permit| code(permit.count_statement(StatementKind::Read, 0)));
+
+    let limited = after(&[create, "ALTER USER v WITH MAX_QUERIES_PER_HOUR 1"]);
+    usage.update(&limited);
+    assert_eq!(permits.each_ref().map(|permit| permit.limits_statements()), [false, true]);
+    assert_eq!([read(), read()], [[0, 0], [0, 1226]]);
+    usage.update(&limited);
+    assert_eq!(read(), [0, 1226], "unchanged limits keep their counts");
+
+    // A new account of the same name does not inherit the connections of a dropped one.
+    usage.update(&after(&[create, "DROP USER u"]));
+    assert_eq!([connect("u"), connect("v")].map(code), [0, 1226]);
+}
+
+#[test]
 fn a_block_ends_with_its_lock_time_or_an_unlock() {
     let create = "CREATE USER u FAILED_LOGIN_ATTEMPTS 2 PASSWORD_LOCK_TIME 1";
     let (accounts, logins) = (after(&[create]), FailedLogins::default());

@@ -434,4 +434,20 @@ mod tests {
         assert_eq!(damaged(&region(2, 2), &[Hash(5), Hash(6), Hash(6), Hash(6)]), None);
         assert_eq!(damaged(&region(2, 2), &[Hash(5), Hash(5), Hash(6), Hash(5)]), Some(vec![3]));
     }
+
+    #[tokio::test(crate = "testkit", start_paused = true)]
+    async fn destroyed_ranges_are_forgotten_once_they_have_settled() {
+        let consistency = Consistency::default();
+        let destroy = |key: u8| {
+            consistency.note_destroyed(&[key], &[key + 1]);
+            consistency.destroyed.lock().iter().map(|each| each.lower[0]).collect::<Vec<u8>>()
+        };
+        assert_eq!(destroy(1), [1]);
+        tokio::time::advance(UNSETTLED / 2).await;
+        assert_eq!(destroy(2), [1, 2]);
+        tokio::time::advance(UNSETTLED / 2).await;
+        assert_eq!(destroy(3), [2, 3]);
+        tokio::time::advance(UNSETTLED).await;
+        assert_eq!(destroy(4), [4]);
+    }
 }

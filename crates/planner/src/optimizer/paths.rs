@@ -564,3 +564,14 @@ fn fixed_columns(ranges: &[KeyRange]) -> usize {
         .try_fold(usize::MAX, |least, range| Some(least.min(shared(range))).filter(|least| *least > 0))
         .unwrap_or(0)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_column_of_null_values_counts_as_unique() {
+        let rows = |ndv: f64| unseen_rows(&ColumnStats { ndv, ..ColumnStats::default() }, 800.0);
+        assert_eq!([rows(0.0), rows(800.0), rows(10.0), rows(1.0)], [0.125, 0.125, 10.0, UNSEEN_ROWS_MAX]);
+    }
+}

@@ -12,6 +12,7 @@ use tidewater_parser::ast::{Command, Literal};
 use tidewater_parser::{Literals, ParameterRole, ParseError, ParserOptions, parameter_roles, parse_command};
 use tidewater_planner::template_parameter;
 use tidewater_sysvars::SessionVariables;
+use tidewater_types::internal::utf8_lossy;
 use tidewater_types::{Datum, FieldType, SqlMode};
 
 use crate::StatementKey;
@@ -140,8 +141,7 @@ impl Templates {
             }
         }
         let (text, end) = (literals.statement(), literals.end());
-        // Checking is faster than the search for invalid parts.
-        let sql = std::str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::Borrowed);
+        let sql = utf8_lossy(text);
         let Template { id, command, fingerprint, .. } = entry.template;
         let literals = literals.into_values();
         let mut values = Vec::with_capacity(literals.len());

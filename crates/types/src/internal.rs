@@ -26,6 +26,12 @@ pub fn variable_bytes(value: &crate::Datum) -> usize {
     }
 }
 
+/// Like [`String::from_utf8_lossy`], but faster for valid text: validation costs less than a search for invalid parts.
+#[inline]
+pub fn utf8_lossy(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
+    std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), std::borrow::Cow::Borrowed)
+}
+
 /// The collation that a value has of its own where a string is needed. `BIT` is then a binary string; the text of a
 /// number or a time takes the collation of its context.
 pub fn own_collation(field_type: &crate::FieldType) -> Option<crate::Collation> {

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use tidewater_types::Datum;
+use tidewater_types::internal::utf8_lossy;
 
 use super::{Clause, Pattern, Search};
 
@@ -109,8 +110,7 @@ pub(super) fn has_any_term(search: &Search, texts: &[Datum]) -> bool {
 fn strings(texts: &[Datum]) -> impl Iterator<Item = Cow<'_, str>> {
     texts.iter().filter_map(|text| {
         let Datum::Bytes(text) = text else { return None };
-        // Validation is faster than the search for invalid parts.
-        Some(std::str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::Borrowed))
+        Some(utf8_lossy(text))
     })
 }
 

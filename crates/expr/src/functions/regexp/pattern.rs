@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
+use tidewater_types::internal::utf8_lossy;
 use tidewater_types::{Charset, Collation, ErrorCode, ErrorDefinition};
 
 use super::dialect::{LINE_ENDS, Modes, Texts, Translation, translate};
@@ -123,7 +124,7 @@ pub(super) fn decode(bytes: &[u8], collation: Collation) -> Cow<'_, str> {
     {
         return String::from_utf8_lossy(&text).into_owned().into();
     }
-    std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
+    utf8_lossy(bytes)
 }
 
 /// The inverse of [`decode`].

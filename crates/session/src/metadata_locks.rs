@@ -15,7 +15,7 @@ use tidewater_locks::{
     StatementWait, TableUse, has_newer_tables, require_readable, snapshot_versions, tables_of,
 };
 use tidewater_parser::ast::{self, ShowKind};
-use tidewater_planner::{AccessedTable, PhysicalPlan};
+use tidewater_planner::AccessedTable;
 use tidewater_rows::DmlError;
 use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, SqlError, on_heap};
@@ -26,7 +26,7 @@ use crate::environment::Environment;
 use crate::error::SCHEMA_CHANGED;
 use crate::missed_settings::{is_current, until_current};
 use crate::planned::Planned;
-use crate::session::analyze::{collect_statistics, wants_statistics};
+use crate::session::analyze::{collect_statistics, locks_rows};
 use crate::table_locks::lock_waiter;
 use crate::transaction::TransactionState;
 
@@ -100,14 +100,9 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
             open.load_omitted_values(Some(&planned)).await?;
         }
         let traits = &planned.plan.traits;
-        let writes = traits.takes_locks
-            || matches!(
-                &*planned.plan.root,
-                PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_)
-            );
-        if writes && !has_collected && wants_statistics(env, &planned.plan) {
+        let writes = locks_rows(&planned.plan);
+        if writes && !has_collected && collect_statistics(env, &planned.plan).await.is_some() {
             has_collected = true;
-            collect_statistics(&env.db, &planned.plan).await;
             context.eval.warnings.rewind(warnings);
             continue;
         }

@@ -5,7 +5,7 @@ use std::ops::DerefMut;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::BoxStream;
 use tidewater_analyze::internal::{collect_provisional, needs_provisional};
 use tidewater_analyze::{AnalyzeHost, AutoAnalyzer};
@@ -13,7 +13,7 @@ use tidewater_chunk::Chunk;
 use tidewater_codec::TableId;
 use tidewater_executor::MemoryTracker;
 use tidewater_parser::ast::{AnalyzeTable, Statement};
-use tidewater_planner::Plan;
+use tidewater_planner::{PhysicalPlan, Plan};
 use tidewater_statement::{Planned, ResultTable, StatementContext};
 use tidewater_types::{SqlError, TimeZone};
 
@@ -94,18 +94,28 @@ pub(crate) async fn round(analyzer: &mut AutoAnalyzer, database: &Arc<Database>)
     analyzer.round(&database.services, &database.stats(), running >= threads, &open).await
 }
 
-/// Returns whether a plan rests on provisional statistics that are missing or outdated.
-pub(crate) fn wants_statistics(env: &Environment, plan: &Plan) -> bool {
-    let is_needed = |table: &TableId| needs_provisional(&env.db.services, &env.db.stats, *table);
-    !env.internal && plan.traits.scanned_tables.iter().any(is_needed)
+/// Collects the missing or outdated provisional statistics on which a plan that locks rests. If the result is `Some`,
+/// the statement must be planned again. Otherwise nothing was allocated or awaited.
+pub(crate) fn collect_statistics<'a>(
+    env: &'a Environment,
+    plan: &'a Plan,
+) -> OptionFuture<BoxFuture<'a, ()>> {
+    let (database, tables) = (&env.db, &plan.traits.scanned_tables);
+    let is_needed = |table: &TableId| needs_provisional(&database.services, &database.stats, *table);
+    if env.internal || !locks_rows(plan) || !tables.iter().any(is_needed) {
+        return OptionFuture::from(None);
+    }
+    let collection: BoxFuture<'a, ()> = Box::pin(async move {
+        let open = |sql: &str| open_host(database, sql);
+        collect_provisional(&database.services, &database.stats, tables, &open).await;
+    });
+    OptionFuture::from(Some(collection))
 }
 
-/// Collects them. The statement must then be planned again.
-pub(crate) fn collect_statistics<'a>(database: &'a Arc<Database>, plan: &'a Plan) -> BoxFuture<'a, ()> {
-    Box::pin(async move {
-        let open = |sql: &str| open_host(database, sql);
-        collect_provisional(&database.services, &database.stats, &plan.traits.scanned_tables, &open).await;
-    })
+/// Returns whether a plan is that of a write or a locking read.
+pub(crate) fn locks_rows(plan: &Plan) -> bool {
+    plan.traits.takes_locks
+        || matches!(&*plan.root, PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_))
 }
 
 fn open_host(

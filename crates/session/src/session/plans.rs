@@ -14,7 +14,7 @@ use tidewater_sysvars::SessionVariables;
 use tidewater_tuning::{ExplainFormat, NewBinding, PlanInput, ReplayTarget};
 use tidewater_types::{ErrorCode, SqlError, on_heap};
 
-use super::analyze::{collect_statistics, wants_statistics};
+use super::analyze::collect_statistics;
 use super::{Session, view_rewrite};
 use crate::cache_reload::wait_for_other_nodes;
 use crate::context::Arguments;
@@ -56,8 +56,7 @@ impl Session {
             planned = self.plan_watched(statement, Some(sql), &context);
         }
         let mut planned = planned?;
-        if (writes || planned.plan.traits.takes_locks) && wants_statistics(&self.env, &planned.plan) {
-            collect_statistics(&self.env.db, &planned.plan).await;
+        if collect_statistics(&self.env, &planned.plan).await.is_some() {
             context.eval.warnings.rewind(warnings);
             planned = self.plan_watched(statement, Some(sql), &context)?;
         }

@@ -41,6 +41,7 @@ pub use tidewater_stats::KeyRange;
 /// Items for Tidewater's other crates. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::ranges::derive::listed_rows;
     pub use crate::ranges::repeated_hour::{add_other_passes, may_match_two_passes};
 }
 

@@ -5,7 +5,7 @@
 //! ranges when the scan opens.
 
 mod condition;
-mod derive;
+pub(crate) mod derive;
 mod interval;
 mod members;
 pub(crate) mod repeated_hour;

@@ -66,6 +66,12 @@ pub fn derive(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -
     derived
 }
 
+/// The conjuncts of each alternative of an OR. `(a, b) IN ((1, 2), (3, 4))` has this form after binding.
+pub fn listed_rows(condition: &Expr) -> Option<impl ExactSizeIterator<Item = Vec<&Expr>>> {
+    condition.as_call("or")?;
+    Some(condition.operands("or").into_iter().map(|row| row.operands("and")))
+}
+
 /// The ranges of each row of a list such as `(a, b) IN ((1, 2), (3, 4))`. Column by column, all combinations of its
 /// values would be read and locked. The list remains a filter.
 fn derive_listed_rows(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -> Option<Derived> {
@@ -73,12 +79,12 @@ fn derive_listed_rows(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalCo
         return None;
     }
     let reads = |condition: &Expr, column: &RangeColumn| condition.contains(&|part| is_column(part, column));
-    let is_row = |row: &Expr| {
-        row.as_call("and").is_some()
-            && row.operands("and").iter().all(|part| part.as_call("eq").is_some())
-            && columns.iter().filter(|column| reads(row, column)).count() > 1
+    let is_row = |row: &[&Expr]| {
+        row.len() > 1
+            && row.iter().all(|part| part.as_call("eq").is_some())
+            && columns.iter().filter(|column| row.iter().any(|part| reads(part, column))).count() > 1
     };
-    let is_list = |own: &Expr| own.as_call("or").is_some() && own.operands("or").into_iter().all(is_row);
+    let is_list = |own: &Expr| listed_rows(own).is_some_and(|mut rows| rows.all(|row| is_row(&row)));
     let list = conditions.iter().position(is_list)?;
     let reads_key = |at: usize| columns.iter().any(|column| reads(&conditions[at], column));
     let others: Vec<usize> = (0..conditions.len()).filter(|at| *at != list && reads_key(*at)).collect();
@@ -92,9 +98,8 @@ fn derive_listed_rows(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalCo
     let mut used = vec![false; conditions.len()];
     let mut exact: Vec<bool> = (0..conditions.len()).map(|at| others.contains(&at)).collect();
     let (mut ranges, mut point_columns) = (Vec::new(), columns.len());
-    for row in conditions[list].operands("or") {
-        let conjuncts: Vec<Expr> =
-            others.iter().map(|at| &conditions[*at]).chain(row.operands("and")).cloned().collect();
+    for row in listed_rows(&conditions[list])? {
+        let conjuncts: Vec<Expr> = others.iter().map(|at| &conditions[*at]).chain(row).cloned().collect();
         let derived = derive_conjunction(columns, &conjuncts, ctx);
         if derived.is_full() {
             return None;

@@ -3,7 +3,7 @@
 use tidewater_catalog::{HandleKind, IndexInfo};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_plan::ScanColumn;
-use tidewater_plan::internal::{add_other_passes, may_match_two_passes};
+use tidewater_plan::internal::{add_other_passes, listed_rows, may_match_two_passes};
 use tidewater_stats::{ColumnStats, KeyRange, encode_values};
 use tidewater_types::FieldType;
 
@@ -488,18 +488,17 @@ fn listed_keys(
     if source.table.partitions.is_some() || columns.iter().any(has_two_keys) {
         return None;
     }
-    let key_of_row = |row: &Expr| {
-        let own = row.operands("and");
+    let key_of_row = |own: Vec<&Expr>| {
         let equalities = source.conditions.iter().filter(|condition| condition.as_call("eq").is_some());
         let conjuncts: Vec<Expr> = own.iter().copied().chain(equalities).cloned().collect();
         let shape = shape(columns, &conjuncts);
         let is_key = shape.equal_columns == width && shape.used == shape.exact;
         (is_key && shape.used[..own.len()].contains(&true)).then_some(shape.values)
     };
-    let is_list = |condition: &&Expr| condition.as_call("or").is_some() && !condition.is_correlated();
-    source.conditions.iter().filter(is_list).find_map(|list| {
-        let rows = Some(list.operands("or")).filter(|rows| rows.len() <= BATCH_POINTS_MAX)?;
-        let keys: Vec<Vec<Expr>> = rows.into_iter().map(key_of_row).collect::<Option<_>>()?;
+    source.conditions.iter().find_map(|list| {
+        let rows =
+            listed_rows(list).filter(|rows| rows.len() <= BATCH_POINTS_MAX && !list.is_correlated())?;
+        let keys: Vec<Vec<Expr>> = rows.map(key_of_row).collect::<Option<_>>()?;
         // The reader expects keys that are all literals to be sorted.
         keys.iter().flatten().any(|value| !matches!(value, Expr::Literal { .. })).then_some(keys)
     })

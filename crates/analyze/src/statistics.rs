@@ -240,6 +240,12 @@ impl Statistics {
         Ok(())
     }
 
+    /// Forgets the provisional statistics of the other tables, and the requests for them.
+    #[doc(hidden)]
+    pub fn retain_provisional(&self, is_kept: impl Fn(TableId) -> bool) {
+        self.provisional.retain(is_kept);
+    }
+
     /// Frees the statistics of dropped tables once garbage collection has deleted the stored ones.
     #[doc(hidden)]
     pub async fn release_dropped(&self, services: &Services) -> Result<(), SqlError> {

@@ -41,6 +41,12 @@ impl CachedTables {
         self.answers.hits()
     }
 
+    /// Forgets the leases of the other tables. Writers wait for the stored leases, so they are not affected.
+    #[doc(hidden)]
+    pub fn retain(&self, is_kept: impl Fn(TableId) -> bool) {
+        self.leases.lock().retain(|table, _| is_kept(*table));
+    }
+
     /// Which tables of a query may be read from the cache at this time.
     pub fn reads(&self, services: &Services, planned: &Planned, read: StartTs) -> Option<Arc<CachedReads>> {
         let span = Duration::from_secs(services.global_variable("tidb_table_cache_lease")?.parse().ok()?);

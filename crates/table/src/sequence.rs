@@ -69,6 +69,12 @@ impl Sequences {
         known.insert(id, Arc::clone(&sequence));
         sequence
     }
+
+    /// Forgets the other sequences and their reservations. No sequence can be added while `is_kept` runs.
+    #[doc(hidden)]
+    pub fn retain(&self, is_kept: impl Fn(TableId) -> bool) {
+        self.known.lock().retain(|id, _| is_kept(*id));
+    }
 }
 
 impl Sequence {

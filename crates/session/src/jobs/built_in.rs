@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::{FutureExt, TryFutureExt};
 use tidewater_analyze::AutoAnalyzer;
+use tidewater_codec::TableId;
 use tidewater_groups::TaskType;
 use tidewater_schema::internal::{AutoColumnar, ConstraintRecovery};
 use tidewater_schema::{ColumnarSync, PlacementSync, TtlScheduler};
@@ -146,6 +147,13 @@ pub(crate) fn start(database: &Arc<Database>) {
         },
     }
     .start(database, here);
+    Job::<()> {
+        name: "dropped_tables",
+        schedule: Schedule::Every(Duration::from_secs(60)),
+        scope: EveryNode,
+        run: |db, _| async { forget_dropped_tables(db) }.map(Ok).boxed(),
+    }
+    .start(database, here);
     if let Some(compute) = &database.services.compute {
         Job {
             name: "auto_analyze",
@@ -197,4 +205,13 @@ pub(crate) fn start(database: &Arc<Database>) {
         }
         .start(database, here);
     }
+}
+
+/// Frees what this node keeps in memory for tables and sequences that no longer exist.
+fn forget_dropped_tables(database: &Database) {
+    // A schema taken in advance could lack a sequence that has just been used, which would lose its reservation.
+    let exists = |table: TableId| database.schema().table_by_id(table).is_some();
+    database.services.sequences.retain(exists);
+    database.locks.cached_tables().retain(exists);
+    database.stats.retain_provisional(exists);
 }

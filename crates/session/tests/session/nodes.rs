@@ -750,3 +750,23 @@ fn every_node_forgets_the_counters_of_a_dropped_database() {
         assert_eq!(counters.each_ref().map(Arc::strong_count), [1, 1]);
     });
 }
+
+#[test]
+fn every_node_forgets_dropped_sequences() {
+    simulate(7, async {
+        let cluster = Cluster::new(7, calm()).await;
+        let nodes = [cluster.sql(1).await, cluster.sql(2).await];
+        let mut session = nodes[0].session();
+        must(&mut session, "CREATE SEQUENCE dropped; CREATE SEQUENCE kept").await;
+        assert_eq!(values(&mut session, "SELECT NEXTVAL(kept)").await, "1");
+        let schema = nodes[0].database.info_schema();
+        let table = schema.table("test", "dropped").unwrap();
+        let info = table.sequence.as_ref().unwrap();
+        let sequences = nodes.each_ref().map(|node| node.database.services().sequences.get(table.id, info));
+        assert_eq!(sequences.each_ref().map(Arc::strong_count), [2, 2]);
+        must(&mut session, "DROP SEQUENCE dropped").await;
+        sleep(Duration::from_secs(61)).await;
+        assert_eq!(sequences.each_ref().map(Arc::strong_count), [1, 1]);
+        assert_eq!(values(&mut session, "SELECT NEXTVAL(kept)").await, "2");
+    });
+}

@@ -20,6 +20,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::SmallRng;
+use tidewater_session::internal::counted;
 use tidewater_session::{
     Database, DatabaseOptions, ResultCache, Session, SessionOptions, StatementResult, TableSplit,
 };
@@ -27,6 +28,8 @@ use tidewater_txn::fault::{FaultyConnector, Trace};
 use tidewater_txn::internal::new_client;
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::SqlError;
+use tidewater_types::internal::Shortcuts;
+use tokio::task::JoinHandle;
 
 use crate::clock::SimClock;
 use crate::features::Features;
@@ -64,6 +67,18 @@ pub(crate) trait SqlServer: Send + Sync {
 
     /// Makes the process crash at some point of a commit that begins now, unless such crashes are spared.
     fn crash_soon(self: Arc<Self>, rng: &mut SmallRng, spared: &[Incident]);
+
+    /// The shortcuts that its processes take.
+    fn shortcuts(&self) -> Shortcuts;
+}
+
+/// Starts a client as a server starts a connection, so that its statements yield between their phases.
+fn start_client(
+    servers: &[Arc<dyn SqlServer>],
+    client: impl Future<Output = ()> + Send + 'static,
+) -> JoinHandle<()> {
+    let (shortcuts, mut client) = (servers[0].shortcuts(), Box::pin(client));
+    tokio::spawn(async move { counted(shortcuts, client.as_mut()).await })
 }
 
 /// The machine a SQL node runs on.
@@ -185,6 +200,10 @@ impl SqlHost {
 }
 
 impl SqlServer for SqlHost {
+    fn shortcuts(&self) -> Shortcuts {
+        self.stores.shortcuts
+    }
+
     fn running(&self) -> Option<(Arc<Database>, Life)> {
         let running = self.running.lock();
         Some((running.database.clone()?, running.life.clone()))

@@ -12,12 +12,13 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tidewater_session::Database;
+use tidewater_types::internal::Shortcuts;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::connection::Connection;
 use super::run::GC_SETTINGS;
-use super::{LOOK, SqlServer, UNDETERMINED, is_wrong, run_on_all};
+use super::{LOOK, SqlServer, UNDETERMINED, is_wrong, run_on_all, start_client};
 use crate::check::Finding;
 use crate::history::{History, Outcome};
 use crate::life::Life;
@@ -74,7 +75,7 @@ impl FeatureRun {
         let start = |worker: usize| {
             let mut client = self.client(self.servers.clone(), worker, options.seed);
             client.spared.clone_from(&options.spared);
-            tokio::spawn(client.work(options.steps))
+            start_client(&self.servers, client.work(options.steps))
         };
         (0..WORKERS_PER_CLIENT * options.clients as usize).map(start).collect()
     }
@@ -246,6 +247,10 @@ impl SqlServer for CalmServer {
     fn note(&self, _: fmt::Arguments<'_>) {}
 
     fn crash_soon(self: Arc<Self>, _: &mut SmallRng, _: &[Incident]) {}
+
+    fn shortcuts(&self) -> Shortcuts {
+        tidewater_session::internal::shortcuts(&self.0)
+    }
 }
 
 /// Inserts the first rows of `t`, given the values that follow each ID.

@@ -14,7 +14,9 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::connection::Connection;
-use super::{Answer, SqlServer, UNDETERMINED, connect, failed_at_end, insist, is_wrong, run_on_all};
+use super::{
+    Answer, SqlServer, UNDETERMINED, connect, failed_at_end, insist, is_wrong, run_on_all, start_client,
+};
 use crate::Options;
 use crate::check::{Finding, phantoms};
 use crate::history::{History, Outcome};
@@ -56,7 +58,7 @@ impl PredicateRun {
     pub(crate) fn start_clients(self: &Arc<Self>, options: &Options) -> Vec<JoinHandle<()>> {
         let start = |number: usize| {
             let rng = SmallRng::seed_from_u64(options.seed ^ ((number as u64 + 1) << 40));
-            tokio::spawn(self.clone().work(number, options.steps, rng))
+            start_client(&self.servers, self.clone().work(number, options.steps, rng))
         };
         (0..WORKERS_PER_CLIENT * options.clients as usize).map(start).collect()
     }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::ddl::SchemaChanger;
 use super::worker::SqlWorker;
-use super::{SqlServer, insist, snapshot};
+use super::{SqlServer, insist, snapshot, start_client};
 use crate::Options;
 use crate::check::Finding;
 use crate::columnar::{self, Columnar};
@@ -65,7 +65,7 @@ impl SqlRun {
     ) -> Vec<JoinHandle<()>> {
         let rng = |number: usize| SmallRng::seed_from_u64(options.seed ^ ((number as u64 + 1) << 40));
         let worker = |number: usize| SqlWorker::new(self, servers.clone(), number, rng(number));
-        let workers = (0..count).map(|number| tokio::spawn(worker(number).work(options.steps)));
+        let workers = (0..count).map(|number| start_client(&servers, worker(number).work(options.steps)));
         let mut all: Vec<_> = workers.collect();
         let changer = SchemaChanger {
             hosts: servers,

@@ -11,7 +11,7 @@ use tidewater_embedded::internal::{Setup, open_database};
 use tidewater_embedded::{Database, Extensions, NewDatabase, OpenError, OpenOptions};
 use tidewater_kv::{Flaws, NodeConfig};
 use tidewater_session::ResultCache;
-use tidewater_types::internal::Shortcut;
+use tidewater_types::internal::{Shortcut, Shortcuts};
 use tokio::time::sleep;
 
 use super::link::Link;
@@ -302,6 +302,10 @@ impl Server {
 }
 
 impl SqlServer for Server {
+    fn shortcuts(&self) -> Shortcuts {
+        self.run.shortcuts
+    }
+
     fn running(&self) -> Option<(Arc<tidewater_session::Database>, Life)> {
         let state = self.state.lock();
         let process = state.process.as_ref()?;

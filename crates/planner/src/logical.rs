@@ -458,6 +458,14 @@ impl Logical {
         }
     }
 
+    /// Whether it has one row at most, also if that follows from constants for a whole unique key.
+    pub(crate) fn has_at_most_one_row(&self) -> bool {
+        match self {
+            Logical::DataSource(source) => source.has_at_most_one_row(),
+            _ => self.unique_keys().iter().any(BTreeSet::is_empty),
+        }
+    }
+
     /// Whether it reads a table whose scanned ranges are locked.
     pub(crate) fn locks_ranges(&self) -> bool {
         let mut locks = false;

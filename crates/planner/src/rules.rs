@@ -89,6 +89,14 @@ pub(crate) struct Alternative<'p> {
     pub(crate) inputs: Vec<(Vec<usize>, &'p Logical)>,
     /// Cost that its operators do not account for.
     pub(crate) overhead: f64,
+    /// It competes only for the first rows of an order.
+    pub(crate) needs_ordered_limit: bool,
+}
+
+impl<'p> Alternative<'p> {
+    fn new(plan: Logical, inputs: Vec<(Vec<usize>, &'p Logical)>) -> Self {
+        Self { plan, inputs, overhead: 0.0, needs_ordered_limit: false }
+    }
 }
 
 /// The most complex kind of operator in a statement before it is rewritten.
@@ -140,6 +148,7 @@ const RULES: &[Rule] = &[
     Rule::rewrite("decorrelate", COMPOUND, decorrelate::apply),
     Rule::rewrite("eliminate_aggregation", GENERAL, eliminate_aggregation::apply),
     Rule::rewrite("push_down_filter", ALWAYS, push_down_filter::apply),
+    Rule::rewrite("eliminate_projection", GENERAL, eliminate_projection::over_tables),
     Rule::rewrite("restrict_shared_tables", COMPOUND, restrict_shared_tables::apply),
     Rule::rewrite("prune_partitions", ALWAYS, prune_partitions::apply),
     Rule::rewrite("outer_to_anti", GENERAL, outer_to_anti::apply),

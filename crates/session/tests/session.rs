@@ -28,6 +28,8 @@ mod concurrency;
 mod definition_locks;
 #[path = "session/extreme_values.rs"]
 mod extreme_values;
+#[path = "session/first_rows.rs"]
+mod first_rows;
 #[path = "session/fixed_order.rs"]
 mod fixed_order;
 #[path = "session/foreign_keys.rs"]

@@ -306,7 +306,7 @@ impl Binder<'_> {
             lock: None,
             locks_ranges: self.writing || self.cx.eval.in_dml,
             is_write_target: false,
-            has_one_outer_row: false,
+            avoids_scan: false,
             keeps_key_order: false,
             table,
         };

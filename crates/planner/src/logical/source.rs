@@ -7,7 +7,8 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::{LockWait, ScanColumn, TableSource};
 use tidewater_stats::TableStats;
 
-use crate::expr_tools::column_ids;
+use crate::equality::matches_one_value;
+use crate::expr_tools::{column_ids, is_constant};
 use crate::hints::AccessHints;
 use crate::storage::Storage;
 
@@ -44,8 +45,8 @@ pub(crate) struct DataSource {
     pub locks_ranges: bool,
     /// It is a target of the UPDATE or DELETE.
     pub is_write_target: bool,
-    /// It is the inner side of an apply that has one outer row at most.
-    pub has_one_outer_row: bool,
+    /// It is the inner side of an apply, whose ranges are preferred to a scan whatever the estimates are.
+    pub avoids_scan: bool,
     /// Unless another order is required, rows come in that of the key by which they are read, as in InnoDB.
     pub keeps_key_order: bool,
 }
@@ -98,6 +99,19 @@ impl DataSource {
 
     pub(super) fn unique_keys(&self) -> Vec<BTreeSet<u64>> {
         self.unique_keys_where(&|_| false)
+    }
+
+    pub(super) fn has_at_most_one_row(&self) -> bool {
+        let mut fixed = BTreeSet::new();
+        for call in self.conditions.iter().filter_map(|condition| condition.as_call("eq")) {
+            if let [key @ Expr::Column(column), value] | [value, key @ Expr::Column(column)] = &call.args[..]
+                && is_constant(value)
+                && matches_one_value(call, key, value)
+            {
+                fixed.insert(column.unique_id);
+            }
+        }
+        self.unique_keys_where(&|id| fixed.contains(&id)).iter().any(|key| key.is_subset(&fixed))
     }
 
     /// The keys, where some further columns are known to hold no NULL.

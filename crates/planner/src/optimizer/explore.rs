@@ -25,7 +25,11 @@ impl Optimizer<'_> {
         mut best: Task,
     ) -> Result<Task, PlanError> {
         let mut bound = best.cost_at_root() * COST_SHARE_MAX;
+        let is_ordered_limit = required.has_order() && required.rows_wanted.is_some();
         for form in self.other_forms(plan, best.cost) {
+            if form.needs_ordered_limit && !is_ordered_limit {
+                continue;
+            }
             let mut task = self.search(&form.plan, required)?;
             task.cost += form.overhead;
             if task.cost_at_root() < bound {
@@ -53,14 +57,16 @@ impl Optimizer<'_> {
         }
         rules.next_id = self.next_id;
         let mut forms = Vec::new();
-        for Alternative { plan: form, inputs, overhead } in alternatives(plan, &self.estimator, rules) {
+        for Alternative { plan: form, inputs, overhead, needs_ordered_limit } in
+            alternatives(plan, &self.estimator, rules)
+        {
             let form = Rc::new(form);
             for (path, original) in inputs {
                 memo.share(path.iter().fold(&*form, |node, at| node.children()[*at]), original);
             }
             self.estimator.assume_rows(&form, self.estimator.rows(plan));
             self.read_columns.note_form(&form, plan);
-            forms.push(Form { plan: form, overhead });
+            forms.push(Form { plan: form, overhead, needs_ordered_limit });
         }
         self.next_id = rules.next_id;
         self.forms_left = self.forms_left.saturating_sub(forms.len());

@@ -1,6 +1,5 @@
 //! Joins: by hash, by merging, by index, by repeated evaluation.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr, TableFunction, build_cast};
@@ -418,7 +417,7 @@ fn orders_for_one_row(outer: &Logical, inner: &Logical, required: &Required) -> 
     required.has_order()
         && matches!(inner, Logical::DataSource(_))
         && super::can_order(inner, required)
-        && outer.unique_keys().iter().any(BTreeSet::is_empty)
+        && outer.has_at_most_one_row()
 }
 
 fn merged_columns(key: &JoinKey) -> Option<(SortItem, SortItem)> {

@@ -7,7 +7,7 @@ use tidewater_types::TypeCode;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
-use crate::expr_tools::{as_call, call, covered_by, has_columns};
+use crate::expr_tools::{as_call, call, covered_by, is_constant};
 use crate::logical::{Aggregation, DataSource, Join, Logical};
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
@@ -63,9 +63,7 @@ fn end_of_index(source: &DataSource, aggregate: &AggregateCall, several: bool) -
         return None;
     }
     let id = |offset: usize| source.column(&ScanColumn::Column(offset)).map(|column| column.unique_id);
-    let is_fixed = |id: &u64| {
-        source.conditions.iter().any(|own| matches!(as_call(own), Some(("eq", [Expr::Column(own), value])) if own.unique_id == *id && !has_columns(value)))
-    };
+    let is_fixed = |id: &u64| source.conditions.iter().any(|own| fixes(own, *id));
     let serves = |key: Vec<u64>| {
         let Some(at) = key.iter().position(|id| *id == column.unique_id) else { return false };
         let answers =
@@ -73,12 +71,33 @@ fn end_of_index(source: &DataSource, aggregate: &AggregateCall, several: bool) -
         key[..at].iter().all(is_fixed) && (!several || source.conditions.iter().all(answers))
     };
     let info = &source.table.info;
+    let handle = info.handle_column().and_then(|handle| id(handle.offset));
     let keys = info.ordered_indices().filter(|index| source.hints.sees(index)).map(|index| {
-        index.columns.iter().map_while(|part| id(part.offset).filter(|_| !part.is_prefix())).collect()
+        let parts = index.columns.iter().map(|part| id(part.offset).filter(|_| !part.is_prefix()));
+        // Equal entries of a non-unique index are in the order of their handles.
+        parts.chain([handle.filter(|_| !index.unique)]).map_while(|id| id).collect()
     });
-    let mut keys = keys.chain(info.handle_column().map(|handle| id(handle.offset).into_iter().collect()));
+    let mut keys = keys.chain([Vec::from_iter(handle)]);
     keys.any(serves).then(|| SortItem {
         expr: Expr::Column(column.clone()),
         desc: aggregate.function == AggregateFunction::Max,
     })
+}
+
+/// Whether a condition leaves one value of a column. A wrong answer costs time, but does not change the result.
+fn fixes(condition: &Expr, id: u64) -> bool {
+    let is_column = |operand: &Expr| {
+        let operand = match as_call(operand) {
+            Some(("cast", [member, ..])) if member.field_type_ref().code == TypeCode::Enum => member,
+            _ => operand,
+        };
+        matches!(operand, Expr::Column(column) if column.unique_id == id)
+    };
+    match as_call(condition) {
+        Some(("eq" | "nulleq", [one, other])) => {
+            (is_column(one) && is_constant(other)) || (is_column(other) && is_constant(one))
+        }
+        Some(("isnull" | "not", [operand])) => is_column(operand),
+        _ => false,
+    }
 }

@@ -14,6 +14,29 @@ pub(crate) fn apply(plan: Logical, _: &mut RuleContext<'_>) -> Result<Logical, P
     Ok(without_copies(eliminate(plan)))
 }
 
+/// Removes the projections that a view or an unread virtual column leaves over a table, so that the rules for joins and
+/// aggregations of tables apply.
+pub(crate) fn over_tables(mut plan: Logical, _: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
+    uncover_tables(&mut plan, false);
+    Ok(plan)
+}
+
+fn uncover_tables(plan: &mut Logical, is_read_by_position: bool) {
+    let passes_positions = match plan {
+        Logical::Union { .. } | Logical::Recursion(_) | Logical::With(_) => true,
+        Logical::Projection { .. } | Logical::Aggregation(_) => false,
+        _ => is_read_by_position,
+    };
+    for child in plan.children_mut() {
+        deeper(|| uncover_tables(child, passes_positions));
+    }
+    if !is_read_by_position
+        && matches!(plan, Logical::Projection { child, .. } if matches!(**child, Logical::DataSource(_)))
+    {
+        plan.replace_with(without_copies);
+    }
+}
+
 fn eliminate(mut plan: Logical) -> Logical {
     let under_union = matches!(plan, Logical::Union { .. } | Logical::Recursion(_) | Logical::With(_));
     for child in plan.children_mut() {

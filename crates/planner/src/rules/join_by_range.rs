@@ -6,8 +6,9 @@
 //!
 //! The ranges of an apply are derived as those of constants are, so it also serves keys that an index join cannot use:
 //! prefixes, `<=>`, values of another type, and ranges behind the joined columns.
-
-use std::collections::BTreeSet;
+//!
+//! An index join reads all matches of a key. An apply can stop at the first, which answers `EXISTS`. If there is only
+//! one outer row, it can also stop after the first matches in the order of an index.
 
 use tidewater_catalog::IndexColumn;
 use tidewater_expr::{ColumnRef, Expr};
@@ -17,7 +18,7 @@ use tidewater_types::TypeCode;
 use super::{Alternative, RuleContext, outer_instants};
 use crate::equality::matches_one_value;
 use crate::estimate::Estimator;
-use crate::expr_tools::{as_call, covered_by, is_constant};
+use crate::expr_tools::{as_call, covered_by};
 use crate::logical::{Join, Logical};
 use crate::ranges::integer_below_cast;
 
@@ -34,7 +35,7 @@ pub(super) fn offer<'p>(
     cx: &mut RuleContext<'_>,
 ) -> Vec<Alternative<'p>> {
     let Logical::Join(join) = plan else { return Vec::new() };
-    if !matches!(join.kind, JoinKind::Inner | JoinKind::LeftOuter | JoinKind::Semi | JoinKind::AntiSemi)
+    if join.kind == JoinKind::RightOuter
         || !join.null_aware.is_empty()
         || join.apply
         || !join.conditions.iter().all(Expr::is_deterministic)
@@ -45,25 +46,34 @@ pub(super) fn offer<'p>(
         // Restarts are not counted, because the other plans lock rows that the statement does not need.
         let (plan, inputs) =
             (as_apply(join, &join.conditions, &join.left, &join.right, cx), vec![(vec![0], &join.left)]);
-        return vec![Alternative { plan, inputs, overhead: 0.0 }];
+        return vec![Alternative::new(plan, inputs)];
     }
     if let Some(plan) = with_all_subqueries(join, cx) {
-        return vec![Alternative { plan, inputs: Vec::new(), overhead: 0.0 }];
+        return vec![Alternative::new(plan, Vec::new())];
     }
     let swapped = (join.kind == JoinKind::Inner && !join.straight).then_some((&join.right, &join.left));
     let sides = [(&join.left, &join.right)].into_iter().chain(swapped);
     sides
         .filter_map(|(outer, inner)| {
             let restarts = (estimator.rows(outer) - 1.0).max(0.0);
+            let mut needs_ordered_limit = false;
             let counted = if is_beyond_index_join(outer, inner, &join.conditions) {
                 if inner.locks_ranges() { (restarts - RESTARTS_FOR_LOCKS).max(0.0) } else { restarts }
-            } else if has_key_ranges(outer, inner, &join.conditions) && join.equalities().is_empty() {
+            } else if !has_key_ranges(outer, inner, &join.conditions) {
+                return None;
+            } else if join.equalities().is_empty() {
                 restarts
+            } else if join.kind.is_semi() && !join.has_one_match(cx.eval) {
+                // An estimate of one outer row is often far too low.
+                if outer.has_at_most_one_row() { 0.0 } else { restarts + 1.0 }
+            } else if join.kind == JoinKind::Inner && outer.has_at_most_one_row() {
+                needs_ordered_limit = true;
+                0.0
             } else {
                 return None;
             };
             let (plan, inputs) = (as_apply(join, &join.conditions, outer, inner, cx), vec![(vec![0], outer)]);
-            Some(Alternative { plan, inputs, overhead: counted * RESTART_COST })
+            Some(Alternative { plan, inputs, overhead: counted * RESTART_COST, needs_ordered_limit })
         })
         .collect()
 }
@@ -113,7 +123,8 @@ fn as_apply(
         Expr::Correlated { unique_id, slot: cx.slot_count - 1, field_type, name }
     };
     if let Logical::DataSource(source) = rows {
-        source.has_one_outer_row = has_at_most_one_row(outer);
+        // A scan looks cheap if a match is expected early, but reads the whole table for each outer row without one.
+        source.avoids_scan = outer.has_at_most_one_row() || join.kind.is_semi();
         let mut filters: Vec<Expr> =
             conditions.iter().map(|own| own.clone().map_columns(&mut correlate)).collect();
         outer_instants::add_to(&mut filters, cx.eval);
@@ -125,6 +136,7 @@ fn as_apply(
     let mut plan = Join::inner(outer.clone(), right, Vec::new());
     if let Logical::Join(apply) = &mut plan {
         (apply.apply, apply.kind, apply.subquery) = (true, join.kind, join.subquery);
+        apply.mark.clone_from(&join.mark);
     }
     plan
 }
@@ -162,7 +174,7 @@ fn has_key_ranges(outer: &Logical, inner: &Logical, conditions: &[Expr]) -> bool
     let has_points = |id| is_handle(id) || source.is_indexed_by(id);
     let finds = |key: &Expr, value: &Expr| restricts(key, value, &has_points);
     // A range of an index may lose against a scan of all rows, which must not be repeated.
-    let has_one_row = has_at_most_one_row(outer);
+    let has_one_row = outer.has_at_most_one_row();
     let has_ranges = |id| is_handle(id) || (source.is_indexed_by(id) && has_one_row);
     let bounds =
         |key: &Expr, value: &Expr| restricts(integer_below_cast(key).unwrap_or(key), value, &has_ranges);
@@ -185,22 +197,6 @@ fn has_key_ranges(outer: &Logical, inner: &Logical, conditions: &[Expr]) -> bool
         _ => is_range(condition) || is_points(condition),
     };
     source.hints.joins.is_empty() && conditions.iter().any(is_restriction)
-}
-
-/// Whether a plan has one row at most, also if that follows from constants for a whole unique key.
-fn has_at_most_one_row(plan: &Logical) -> bool {
-    let mut fixed = BTreeSet::new();
-    if let Logical::DataSource(source) = plan {
-        for call in source.conditions.iter().filter_map(|condition| condition.as_call("eq")) {
-            if let [key @ Expr::Column(column), value] | [value, key @ Expr::Column(column)] = &call.args[..]
-                && is_constant(value)
-                && matches_one_value(call, key, value)
-            {
-                fixed.insert(column.unique_id);
-            }
-        }
-    }
-    plan.unique_keys().iter().any(|key| key.is_subset(&fixed))
 }
 
 /// Whether an apply would read fewer rows of the inner table than an index join can.

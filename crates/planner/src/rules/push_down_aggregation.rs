@@ -67,7 +67,7 @@ pub(super) fn offer<'p>(
         let mut form = agg.clone();
         group_side(&mut form, side == 0, keys, cx);
         let inputs = vec![(vec![0, side, 0], sides[side]), (vec![0, 1 - side], sides[1 - side])];
-        Some(Alternative { plan: Logical::Aggregation(form), inputs, overhead: 0.0 })
+        Some(Alternative::new(Logical::Aggregation(form), inputs))
     };
     (0..2).filter_map(grouped).collect()
 }

@@ -55,7 +55,7 @@ pub(super) fn offer<'p>(
     let mut inner = join.clone();
     join_with_groups(&mut inner, keys, cx);
     let inputs = vec![(vec![0], &join.left), (vec![1, 0], &join.right)];
-    vec![Alternative { plan: Logical::Join(inner), inputs, overhead: 0.0 }]
+    vec![Alternative::new(Logical::Join(inner), inputs)]
 }
 
 fn is_convertible(join: &Join) -> bool {

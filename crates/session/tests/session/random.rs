@@ -1,7 +1,7 @@
 //! Random statements give the same answer with and without indexes, prepared and plain, and whatever the store
 //! computes; in memory and spilled, in one worker and in several.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use tidewater_session::{Parameter, Session, StatementResult, StoreProtocol, TableSplit};
 use tidewater_sqlgen::{Case, Connection, Outcome, Pressed, Pressure, Rows, Value, differences};
@@ -123,7 +123,8 @@ async fn answers_do_not_depend_on_memory() {
 
 #[test]
 fn scripts_turn_off_every_rewrite() {
-    assert_eq!(tidewater_planner::RuleSet::names().collect::<Vec<_>>(), tidewater_sqlgen::internal::REWRITES);
+    let known = BTreeSet::from_iter(tidewater_sqlgen::internal::REWRITES.iter().copied());
+    assert_eq!(BTreeSet::from_iter(tidewater_planner::RuleSet::names()), known);
 }
 
 fn parameter(value: &Value) -> Parameter {

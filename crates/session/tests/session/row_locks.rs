@@ -81,6 +81,11 @@ async fn unanalyzed_tables_are_locked_by_their_narrowest_range() {
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]
+async fn extremes_and_first_matches_lock_only_the_end_of_their_range() {
+    play_all(include_str!("end_locks.txt")).await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn scans_at_read_committed_wait_as_in_mysql() {
     play_all(include_str!("committed_scans.txt")).await;
 }

@@ -11,11 +11,7 @@ pub(super) fn offer<'p>(agg: &'p Aggregation, cx: &mut RuleContext<'_>) -> Optio
     let Logical::Expand(expand) = &agg.child else { return None };
     let mut form = Box::new(agg.clone());
     group_input(&mut form, cx)?;
-    Some(Alternative {
-        plan: Logical::Aggregation(form),
-        inputs: vec![(vec![0, 0, 0], &expand.child)],
-        overhead: 0.0,
-    })
+    Some(Alternative::new(Logical::Aggregation(form), vec![(vec![0, 0, 0], &expand.child)]))
 }
 
 /// Returns `None` if the aggregation is unchanged.

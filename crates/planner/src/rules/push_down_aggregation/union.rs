@@ -30,11 +30,7 @@ pub(super) fn offer<'p>(
         _ => (vec![0, at, 0], operand),
     };
     let inputs = children.iter().enumerate().map(input).collect();
-    group_operands(&mut form, cx).then_some(Alternative {
-        plan: Logical::Aggregation(form),
-        inputs,
-        overhead: 0.0,
-    })
+    group_operands(&mut form, cx).then_some(Alternative::new(Logical::Aggregation(form), inputs))
 }
 
 /// Returns whether the aggregation was changed.

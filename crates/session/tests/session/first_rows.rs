@@ -1,0 +1,77 @@
+//! Extremes, first matches and the first rows of an order are read from the end of an index, however the table and the
+//! range are named. The oracle is the same data without secondary indexes.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use tidewater_session::Session;
+
+use crate::harness::{Answer, Regions, open, root};
+use crate::nodes::{must, values};
+
+const ROWS: usize = 3_000;
+const QUERIES: usize = 120;
+
+/// `computed` has an unread virtual column.
+const TABLES: [&str; 4] = ["plain", "computed", "shown", "(SELECT * FROM plain)"];
+const RANGES: [&str; 6] = ["k = ?", "? = k", "k <=> ?", "k IS NULL", "NOT k", "e = 'b'"];
+const SHAPES: [&str; 9] = [
+    "SELECT MAX(n) FROM TABLE t WHERE RANGE",
+    "SELECT MIN(n), MAX(n) FROM TABLE t WHERE RANGE",
+    "SELECT MIN(id), MAX(id) FROM TABLE t",
+    "SELECT t.n FROM owner o JOIN TABLE t ON t.k = o.k WHERE o.id = ? ORDER BY t.n DESC LIMIT 3",
+    "SELECT t.id, o.id FROM TABLE t JOIN owner o USING (k) WHERE o.name = 'o?' ORDER BY t.n LIMIT 2, 3",
+    "SELECT n FROM TABLE t WHERE k = (SELECT k FROM owner WHERE id = ?) ORDER BY n LIMIT 3",
+    "SELECT id FROM owner o WHERE id = ? AND NOT EXISTS (SELECT * FROM TABLE t WHERE t.k = o.k)",
+    "SELECT EXISTS (SELECT * FROM TABLE t WHERE t.k = o.k AND t.id > o.id) FROM owner o WHERE id = ?",
+    "SELECT o.name FROM owner o LEFT JOIN TABLE t ON t.id = o.k + 9 ORDER BY o.id",
+];
+
+async fn load(session: &mut Session, database: &str, keys: &str) {
+    let columns = format!("id INT PRIMARY KEY, k INT, e ENUM('a', 'b', 'c'), n INT {keys}");
+    // Owner 3 has no rows, owner 4 has a NULL key, and owner 5 does not exist.
+    let setup = format!(
+        "SET cte_max_recursion_depth = {ROWS}; CREATE DATABASE {database}; USE {database};
+         CREATE TABLE plain ({columns});
+         CREATE TABLE computed ({columns}, g INT AS (n % 7));
+         CREATE VIEW shown AS SELECT * FROM computed;
+         CREATE TABLE owner (id INT PRIMARY KEY, k INT, name CHAR(2) UNIQUE);
+         INSERT INTO owner VALUES (0, 2, 'o0'), (1, 0, 'o1'), (2, 1, 'o2'), (3, 7, 'o3'), (4, NULL, 'o4');
+         INSERT INTO plain WITH RECURSIVE r (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < {ROWS})
+         SELECT i, NULLIF(i % 4, 3), 1 + i % 3, NULLIF(i * 7919 % 3001, 1) FROM r;
+         INSERT INTO computed (id, k, e, n) SELECT * FROM plain;
+         ANALYZE TABLE plain, computed, owner"
+    );
+    must(session, &setup).await;
+}
+
+async fn rows_read(session: &mut Session, sql: &str) -> usize {
+    let Answer::Rows(plan) = must(session, &format!("EXPLAIN ANALYZE {sql}")).await else { panic!("{sql}") };
+    let scans = plan.iter().filter(|node| node[0].contains("Scan"));
+    scans.map(|node| node[2].parse::<usize>().expect("a number of rows")).sum()
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn few_rows_are_read_and_equal_those_of_a_scan() {
+    let database = open(Regions::One).await;
+    let [mut indexed, mut scanned] = [(); 2].map(|()| root(&database));
+    load(&mut indexed, "indexed", ", KEY (k, n), KEY (e, n)").await;
+    load(&mut scanned, "scanned", "").await;
+    let mut rng = StdRng::seed_from_u64(1);
+    let mut wide = Vec::new();
+    for shape in SHAPES.iter().cycle().take(QUERIES) {
+        let [table, range, lock] = [&TABLES[..], &RANGES[..], &["", " FOR UPDATE"][..]]
+            .map(|choices| *choices.choose(&mut rng).unwrap());
+        let template = shape.replace("TABLE", table).replace("RANGE", range) + lock;
+        // The later executions use a cached plan.
+        for execution in 0..4 {
+            let sql = template.replace('?', &rng.random_range(0..6).to_string());
+            assert_eq!(values(&mut indexed, &sql).await, values(&mut scanned, &sql).await, "{sql}");
+            if execution == 0 && rows_read(&mut indexed, &sql).await > ROWS / 6 {
+                wide.push(sql);
+            }
+        }
+    }
+    assert!(wide.is_empty(), "these read a whole range: {wide:#?}");
+    database.close().await;
+}

@@ -110,9 +110,11 @@ impl DirtyRows for WrittenRows {
         search: &IndexSearch<'_>,
     ) -> Result<Option<BTreeSet<Bytes>>, ExecError> {
         let layout = LazyCell::new(|| table_layout(search.table, &TimeZone::utc()));
+        // A plan describes a full-text index as one on a single column, but the words of all its columns have entries.
+        let whole = search.table.index_by_id(search.index.id).filter(|index| index.fulltext.is_some());
         self.search(search, |key, value| {
             ctx.kill.check()?;
-            entry_keys(&layout, search.index, key, value)
+            entry_keys(&layout, whole.unwrap_or(search.index), key, value)
         })
     }
 

@@ -114,6 +114,10 @@ impl DataSource {
 
     /// What EXPLAIN says about a read of the rows, if the table has a replica.
     pub(crate) fn row_store_reason(&self) -> Option<&'static str> {
-        self.storage.replica.as_ref().map(|_| self.column_obstacle().unwrap_or("the row store is cheaper"))
+        let chosen = match self.locks_ranges {
+            true => "the row store is cheaper or locks fewer rows",
+            false => "the row store is cheaper",
+        };
+        self.storage.replica.as_ref().map(|_| self.column_obstacle().unwrap_or(chosen))
     }
 }

@@ -76,6 +76,22 @@ fn long_scans_read_columns_and_short_reads_do_not() {
 }
 
 #[test]
+fn a_write_prefers_an_index_to_a_scan_that_locks_the_table() {
+    let search = "SELECT SUM(id) FROM test.sbtest1 WHERE k > 7";
+    let join = "SELECT SUM(o_totalprice) FROM orders JOIN test.sbtest1 ON id = o_custkey WHERE k > 7";
+    for stores in [1, 4] {
+        let mut fixture = with_replicas(stores);
+        for query in [search, join] {
+            fixture.eval.in_dml = false;
+            check(&fixture, query, "[tiflash]  table:sbtest1");
+            fixture.eval.in_dml = true;
+            check(&fixture, &format!("INSERT INTO test.heap (x) {query}"), "index:k_1");
+        }
+        check(&fixture, &format!("INSERT INTO test.heap (x) {SUM}"), "[tiflash]  table:orders");
+    }
+}
+
+#[test]
 fn a_cached_plan_reads_columns_unless_its_parameters_select_keys() {
     let mut fixture = with_replicas(1);
     fixture.vars.keep_parameters = true;

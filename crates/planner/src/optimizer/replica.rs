@@ -120,6 +120,8 @@ impl Optimizer<'_> {
         match reader.keys {
             ReadKeys::All => false,
             ReadKeys::Points(_) => true,
+            // A scan of the replica would lock the whole table.
+            _ if source.locks_ranges && reader.index.is_some() => true,
             // Full-text, spatial and JSON conditions cost far more per row than a filter is priced at.
             _ if reader.index.is_some_and(|index| !index.is_ordered()) => true,
             ReadKeys::Ranges(Ranges::Dynamic(ranges))

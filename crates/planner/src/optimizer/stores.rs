@@ -29,7 +29,7 @@ use super::{Optimizer, Required};
 use crate::estimate::source_ndv;
 use crate::hints::JoinHint;
 use crate::logical::{DataSource, Logical};
-use crate::{EngineSettings, PlanError};
+use crate::{EngineSettings, PlanError, ReadKeys, Reader};
 
 /// Whether and how a statement may use MPP.
 #[derive(Clone, Copy, Default)]
@@ -79,7 +79,8 @@ impl Optimizer<'_> {
         let may_pay = self.mpp.can_pay
             && self.memo.is_some()
             && required.rows_wanted.is_none()
-            && local.cost_at_root() > super::cost::FRAGMENT;
+            && local.cost_at_root() > super::cost::FRAGMENT
+            && !(plan.locks_ranges() && searches_keys(&local.clone().close()));
         if !(may_pay || self.mpp.is_forced) || is_lookup(&local.clone().close()) {
             return Ok(local);
         }
@@ -305,6 +306,17 @@ fn is_lookup(mut plan: &PhysicalPlan) -> bool {
             plan,
             PhysicalPlan::PointGet(_) | PhysicalPlan::BatchPointGet(_) | PhysicalPlan::TableDual(_)
         ),
+    }
+}
+
+/// Whether a plan finds rows by an index or by the keys of a join. Scans of replicas would lock the other rows too.
+fn searches_keys(plan: &PhysicalPlan) -> bool {
+    match Reader::of(plan) {
+        Some(reader) => reader.index.is_some() && !matches!(reader.keys, ReadKeys::All),
+        None => {
+            matches!(plan, PhysicalPlan::IndexJoin(_))
+                || plan.children().into_iter().any(|child| deeper(|| searches_keys(child)))
+        }
     }
 }
 

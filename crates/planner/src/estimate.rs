@@ -334,9 +334,9 @@ impl<'a> Estimator<'a> {
                     _ => None,
                 })
                 .collect();
-            let keys = match side {
-                Logical::DataSource(source) => source.stats.row_count,
-                Logical::Aggregation(_) => self.rows(side),
+            let keys = match (side.projected_table(), side) {
+                (Some(source), _) => source.stats.row_count,
+                (None, Logical::Aggregation(_)) => self.rows(side),
                 _ => continue,
             };
             if side.unique_keys().iter().any(|key| key.is_subset(&joined)) {

@@ -460,9 +460,29 @@ impl Logical {
 
     /// Whether it has one row at most, also if that follows from constants for a whole unique key.
     pub(crate) fn has_at_most_one_row(&self) -> bool {
-        match self {
+        deeper(|| match self {
             Logical::DataSource(source) => source.has_at_most_one_row(),
+            Logical::Selection { child, .. } | Logical::Projection { child, .. } => {
+                child.has_at_most_one_row()
+            }
+            // A key of the join that consists of left columns leaves one row for each left row.
+            Logical::Join(join) if join.kind != JoinKind::RightOuter && join.left.has_at_most_one_row() => {
+                let left = join.left.column_ids();
+                join.unique_keys().iter().any(|key| key.is_subset(&left))
+            }
             _ => self.unique_keys().iter().any(BTreeSet::is_empty),
+        })
+    }
+
+    /// The table that it is, or whose rows it projects.
+    pub(crate) fn projected_table(&self) -> Option<&DataSource> {
+        let mut plan = self;
+        loop {
+            match plan {
+                Logical::DataSource(source) => return Some(source),
+                Logical::Projection { child, .. } => plan = &**child,
+                _ => return None,
+            }
         }
     }
 

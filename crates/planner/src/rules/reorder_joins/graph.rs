@@ -206,9 +206,9 @@ impl Graph {
             }
             let joined: BTreeSet<u64> =
                 shared().flat_map(|(_, columns)| columns).map(|(_, own)| own.unique_id).collect();
-            let size = |leaf: usize| match &chain.leaves[leaf].plan {
-                Logical::DataSource(source) => source.stats.row_count.max(1.0),
-                _ => self.nodes[leaf].rows,
+            let size = |leaf: usize| match chain.leaves[leaf].plan.projected_table() {
+                Some(source) => source.stats.row_count.max(1.0),
+                None => self.nodes[leaf].rows,
             };
             let has_key = |leaf: &usize| {
                 chain.leaves[*leaf].plan.unique_keys().iter().any(|key| key.is_subset(&joined))

@@ -89,13 +89,13 @@ pub(crate) struct Alternative<'p> {
     pub(crate) inputs: Vec<(Vec<usize>, &'p Logical)>,
     /// Cost that its operators do not account for.
     pub(crate) overhead: f64,
-    /// It competes only for the first rows of an order.
-    pub(crate) needs_ordered_limit: bool,
+    /// It competes only where a limit takes the first rows.
+    pub(crate) needs_limit: bool,
 }
 
 impl<'p> Alternative<'p> {
     fn new(plan: Logical, inputs: Vec<(Vec<usize>, &'p Logical)>) -> Self {
-        Self { plan, inputs, overhead: 0.0, needs_ordered_limit: false }
+        Self { plan, inputs, overhead: 0.0, needs_limit: false }
     }
 }
 

@@ -25,9 +25,8 @@ impl Optimizer<'_> {
         mut best: Task,
     ) -> Result<Task, PlanError> {
         let mut bound = best.cost_at_root() * COST_SHARE_MAX;
-        let is_ordered_limit = required.has_order() && required.rows_wanted.is_some();
         for form in self.other_forms(plan, best.cost) {
-            if form.needs_ordered_limit && !is_ordered_limit {
+            if form.needs_limit && required.rows_wanted.is_none() {
                 continue;
             }
             let mut task = self.search(&form.plan, required)?;
@@ -57,7 +56,7 @@ impl Optimizer<'_> {
         }
         rules.next_id = self.next_id;
         let mut forms = Vec::new();
-        for Alternative { plan: form, inputs, overhead, needs_ordered_limit } in
+        for Alternative { plan: form, inputs, overhead, needs_limit } in
             alternatives(plan, &self.estimator, rules)
         {
             let form = Rc::new(form);
@@ -66,7 +65,7 @@ impl Optimizer<'_> {
             }
             self.estimator.assume_rows(&form, self.estimator.rows(plan));
             self.read_columns.note_form(&form, plan);
-            forms.push(Form { plan: form, overhead, needs_ordered_limit });
+            forms.push(Form { plan: form, overhead, needs_limit });
         }
         self.next_id = rules.next_id;
         self.forms_left = self.forms_left.saturating_sub(forms.len());

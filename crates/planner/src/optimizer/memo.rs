@@ -39,8 +39,8 @@ pub(super) struct Form {
     pub(super) plan: Rc<Logical>,
     /// Cost that its operators do not account for.
     pub(super) overhead: f64,
-    /// It competes only for the first rows of an order.
-    pub(super) needs_ordered_limit: bool,
+    /// It competes only where a limit takes the first rows.
+    pub(super) needs_limit: bool,
 }
 
 /// The cheapest plan of a group with some properties.

@@ -8,7 +8,7 @@
 //! prefixes, `<=>`, values of another type, and ranges behind the joined columns.
 //!
 //! An index join reads all matches of a key. An apply can stop at the first, which answers `EXISTS`. If there is only
-//! one outer row, it can also stop after the first matches in the order of an index.
+//! one outer row, it can also stop at a limit, in the order of an index.
 
 use tidewater_catalog::IndexColumn;
 use tidewater_expr::{ColumnRef, Expr};
@@ -56,7 +56,7 @@ pub(super) fn offer<'p>(
     sides
         .filter_map(|(outer, inner)| {
             let restarts = (estimator.rows(outer) - 1.0).max(0.0);
-            let mut needs_ordered_limit = false;
+            let mut needs_limit = false;
             let counted = if is_beyond_index_join(outer, inner, &join.conditions) {
                 if inner.locks_ranges() { (restarts - RESTARTS_FOR_LOCKS).max(0.0) } else { restarts }
             } else if !has_key_ranges(outer, inner, &join.conditions) {
@@ -64,18 +64,31 @@ pub(super) fn offer<'p>(
             } else if join.equalities().is_empty() {
                 restarts
             } else if join.kind.is_semi() && !join.has_one_match(cx.eval) {
-                // An estimate of one outer row is often far too low.
-                if outer.has_at_most_one_row() { 0.0 } else { restarts + 1.0 }
+                restarts_for_first_match(outer, inner, restarts)
             } else if join.kind == JoinKind::Inner && outer.has_at_most_one_row() {
-                needs_ordered_limit = true;
+                needs_limit = true;
                 0.0
             } else {
                 return None;
             };
             let (plan, inputs) = (as_apply(join, &join.conditions, outer, inner, cx), vec![(vec![0], outer)]);
-            Some(Alternative { plan, inputs, overhead: counted * RESTART_COST, needs_ordered_limit })
+            Some(Alternative { plan, inputs, overhead: counted * RESTART_COST, needs_limit })
         })
         .collect()
+}
+
+/// The restarts that count against an apply that stops at the first match of a key.
+fn restarts_for_first_match(outer: &Logical, inner: &Logical, restarts: f64) -> f64 {
+    let mut is_guess = false;
+    outer.for_each(&mut |node| is_guess |= matches!(node, Logical::DataSource(own) if own.stats.pseudo));
+    if outer.has_at_most_one_row() {
+        0.0
+    } else if inner.locks_ranges() && !is_guess {
+        (restarts - RESTARTS_FOR_LOCKS).max(0.0)
+    } else {
+        // An estimate of one outer row is often far too low.
+        restarts + 1.0
+    }
 }
 
 /// Reads a table after several scalar subqueries, which all restrict it: `id BETWEEN (SELECT ..) AND (SELECT ..)`.

@@ -15,7 +15,7 @@ const QUERIES: usize = 120;
 /// `computed` has an unread virtual column.
 const TABLES: [&str; 4] = ["plain", "computed", "shown", "(SELECT * FROM plain)"];
 const RANGES: [&str; 6] = ["k = ?", "? = k", "k <=> ?", "k IS NULL", "NOT k", "e = 'b'"];
-const SHAPES: [&str; 9] = [
+const SHAPES: [&str; 11] = [
     "SELECT MAX(n) FROM TABLE t WHERE RANGE",
     "SELECT MIN(n), MAX(n) FROM TABLE t WHERE RANGE",
     "SELECT MIN(id), MAX(id) FROM TABLE t",
@@ -24,6 +24,8 @@ const SHAPES: [&str; 9] = [
     "SELECT n FROM TABLE t WHERE k = (SELECT k FROM owner WHERE id = ?) ORDER BY n LIMIT 3",
     "SELECT id FROM owner o WHERE id = ? AND NOT EXISTS (SELECT * FROM TABLE t WHERE t.k = o.k)",
     "SELECT EXISTS (SELECT * FROM TABLE t WHERE t.k = o.k AND t.id > o.id) FROM owner o WHERE id = ?",
+    "SELECT COUNT(*) FROM (SELECT 1 FROM owner o JOIN TABLE t ON t.k = o.k WHERE o.id = ? LIMIT 2) first",
+    "SELECT id FROM plain WHERE (k, n) IN (SELECT k, id FROM TABLE t WHERE id IN (?, 4, 8, 9)) ORDER BY id",
     "SELECT o.name FROM owner o LEFT JOIN TABLE t ON t.id = o.k + 9 ORDER BY o.id",
 ];
 

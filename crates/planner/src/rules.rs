@@ -29,6 +29,7 @@ mod restrict_shared_tables;
 mod semi_to_inner;
 mod simplify;
 mod split_distinct;
+mod split_not_in;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -169,6 +170,7 @@ const RULES: &[Rule] = &[
     Rule::rewrite("eliminate_projection", ALWAYS, eliminate_projection::apply),
     Rule::rewrite("push_down_aggregation", GENERAL, push_down_aggregation::apply),
     Rule::offer("join_by_range", join_by_range::offer),
+    Rule::offer("split_not_in", split_not_in::offer),
     Rule::offer("semi_to_inner", semi_to_inner::offer),
     Rule::offer("push_down_aggregation", push_down_aggregation::offer),
 ];

@@ -10,12 +10,12 @@ use crate::harness::{Answer, Regions, open, root};
 use crate::nodes::{must, values};
 
 const ROWS: usize = 3_000;
-const QUERIES: usize = 120;
+const QUERIES: usize = 140;
 
 /// `computed` has an unread virtual column.
 const TABLES: [&str; 4] = ["plain", "computed", "shown", "(SELECT * FROM plain)"];
 const RANGES: [&str; 6] = ["k = ?", "? = k", "k <=> ?", "k IS NULL", "NOT k", "e = 'b'"];
-const SHAPES: [&str; 11] = [
+const SHAPES: [&str; 14] = [
     "SELECT MAX(n) FROM TABLE t WHERE RANGE",
     "SELECT MIN(n), MAX(n) FROM TABLE t WHERE RANGE",
     "SELECT MIN(id), MAX(id) FROM TABLE t",
@@ -26,6 +26,9 @@ const SHAPES: [&str; 11] = [
     "SELECT EXISTS (SELECT * FROM TABLE t WHERE t.k = o.k AND t.id > o.id) FROM owner o WHERE id = ?",
     "SELECT COUNT(*) FROM (SELECT 1 FROM owner o JOIN TABLE t ON t.k = o.k WHERE o.id = ? LIMIT 2) first",
     "SELECT id FROM plain WHERE (k, n) IN (SELECT k, id FROM TABLE t WHERE id IN (?, 4, 8, 9)) ORDER BY id",
+    "SELECT id FROM owner WHERE id <> ? AND k NOT IN (SELECT id FROM TABLE t) ORDER BY id",
+    "SELECT id FROM owner WHERE k NOT IN (SELECT k FROM TABLE t) ORDER BY id",
+    "SELECT id FROM owner WHERE k NOT IN (SELECT id FROM TABLE t WHERE id > ? * 1000) ORDER BY id",
     "SELECT o.name FROM owner o LEFT JOIN TABLE t ON t.id = o.k + 9 ORDER BY o.id",
 ];
 

@@ -33,6 +33,7 @@ pub const REWRITES: &[&str] = &[
     "eliminate_projection",
     "push_down_aggregation",
     "join_by_range",
+    "split_not_in",
 ];
 
 /// Settings that make the optimizer choose plans which small tables rarely get.

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use tidewater_catalog::{ColumnInfo, TableInfo};
-use tidewater_codec::TableId;
+use tidewater_codec::{ColumnId, TableId};
 use tidewater_parser::ast;
 use tidewater_statement::Services;
-use tidewater_stats::{BuildOptions, TableStats};
+use tidewater_stats::{BuildOptions, ColumnStats, TableStats};
 use tidewater_types::{SqlError, TypeCode};
 
 use crate::analyze::{query_of, sample_rows, stats_builder};
@@ -26,6 +26,8 @@ const ROWS_MAX: u64 = 4096;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The memory for the provisional statistics of all tables.
 const BYTES_MAX: usize = 16 << 20;
+/// A column without an index keeps its values only up to this average size.
+const VALUE_BYTES_MAX: f64 = 64.0;
 
 /// The tables whose provisional statistics a plan has requested.
 #[derive(Default)]
@@ -175,24 +177,38 @@ async fn scan(
     let mut builder = stats_builder(table, &columns, BuildOptions::default(), host.next_seed());
     sample_rows(&cx, &mut *host, &query, &mut builder, 1.0, |_| {}).await?;
     let rows = builder.sample().row_count;
-    Ok((1..=ROWS_MAX).contains(&rows).then(|| builder.finish()))
+    if !(1..=ROWS_MAX).contains(&rows) {
+        return Ok(None);
+    }
+    let mut stats = builder.finish();
+    drop_long_values(&mut stats, |id| table.column_by_id(id).is_some_and(|column| is_indexed(table, column)));
+    Ok(Some(stats))
+}
+
+/// Long values without an index decide no range, and those of a few small tables would take the memory of all.
+fn drop_long_values(stats: &mut TableStats, has_index: impl Fn(ColumnId) -> bool) {
+    for (id, column) in &mut stats.columns {
+        if column.avg_size > VALUE_BYTES_MAX && !has_index(*id) {
+            *column = ColumnStats { ndv: column.ndv, avg_size: column.avg_size, ..ColumnStats::default() };
+        }
+    }
+}
+
+fn is_indexed(table: &TableInfo, column: &ColumnInfo) -> bool {
+    table.ordered_indices().flat_map(|index| &index.columns).any(|part| part.offset == column.offset)
 }
 
 /// Large values are left out unless they have an index.
 fn columns_to_read(table: &TableInfo) -> Vec<&ColumnInfo> {
-    let parts = || table.ordered_indices().flat_map(|index| &index.columns);
     let is_wanted = |column: &&ColumnInfo| {
         let is_large = column.field_type.is_blob() || column.field_type.code == TypeCode::Json;
-        !is_large || parts().any(|part| part.offset == column.offset)
+        !is_large || is_indexed(table, column)
     };
     table.public_columns().filter(is_wanted).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use tidewater_codec::ColumnId;
-    use tidewater_stats::ColumnStats;
-
     use super::*;
 
     const STATE: TableState = TableState { update_ts: 1, modified_rows: 10 };
@@ -232,6 +248,17 @@ mod tests {
         assert_eq!(put(other, half), (true, false), "replaced statistics do not count");
         provisional.retain(|table| table != one);
         assert_eq!(put(other, BYTES_MAX), (true, false));
+    }
+
+    #[test]
+    fn long_values_are_kept_only_for_an_index() {
+        let column = |avg_size| ColumnStats { ndv: 7.0, avg_size, cells: vec![0], ..ColumnStats::default() };
+        let mut stats = TableStats::pseudo();
+        stats.columns =
+            [(ColumnId(1), column(64.0)), (ColumnId(2), column(65.0)), (ColumnId(3), column(65.0))].into();
+        drop_long_values(&mut stats, |id| id == ColumnId(3));
+        let kept: Vec<_> = stats.columns.values().map(|column| (column.ndv, column.cells.len())).collect();
+        assert_eq!(kept, [(7.0, 1), (7.0, 0), (7.0, 1)]);
     }
 
     #[test]

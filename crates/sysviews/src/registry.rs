@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 use tidewater_accounts::is_virtual_database;
 use tidewater_catalog::{DbInfo, InfoSchemaBuilder, TableInfo, VirtualKind};
 use tidewater_codec::{DbId, TableId};
+use tidewater_types::Collation;
 
 use crate::view::View;
 use crate::{INFORMATION_SCHEMA, METRICS_SCHEMA, PERFORMANCE_SCHEMA, SYS, VirtualTable};
@@ -110,7 +111,14 @@ impl Registry {
     pub fn add_to(&self, builder: &mut InfoSchemaBuilder) {
         let databases = (VIRTUAL_ID_BASE + 1..).map(DbId).zip(DATABASES);
         for (id, name) in databases.clone() {
-            builder.put_database(DbInfo { is_virtual: true, ..DbInfo::new(id, name) });
+            let mut database = DbInfo { is_virtual: true, ..DbInfo::new(id, name) };
+            if name == INFORMATION_SCHEMA {
+                // Queries read its text as `utf8mb3`, and Connector/J names this collation in `COLLATE` clauses.
+                let collation = Collation::Utf8GeneralCi;
+                database.charset = collation.charset().name().into();
+                database.collation = collation.name().into();
+            }
+            builder.put_database(database);
         }
         for function in crate::sys::functions::numbered_from(VIRTUAL_ID_BASE) {
             builder.put_unlisted_program(SYS.into(), Arc::new(function));

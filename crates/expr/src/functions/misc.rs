@@ -103,6 +103,12 @@ fn infer_getvar(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         field_type = FieldType::double();
     } else if field_type.code == TypeCode::Bit {
         field_type = FieldType::uint();
+    } else if field_type.code == TypeCode::Year {
+        // Unlike a YEAR, the number does not equal its last two digits. Arithmetic on years is signed.
+        field_type = FieldType::int();
+    } else if field_type.is_integer() && field_type.code != TypeCode::LongLong {
+        // The statement may assign a larger number, and a binary row has only the bytes of the declared type.
+        field_type = if field_type.is_unsigned() { FieldType::uint() } else { FieldType::int() };
     } else if field_type.code == TypeCode::NewDecimal {
         field_type.length = i32::from(MAX_PRECISION);
     }

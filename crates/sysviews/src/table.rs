@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
 use tidewater_accounts::{Privileges, Rights};
-use tidewater_types::{Collation, FieldType, SqlError, TypeCode};
+use tidewater_types::{Collation, FieldType, SqlError, TypeCode, TypeFlags};
 
 use crate::source::Located;
 use crate::{Row, Source};
@@ -193,6 +193,9 @@ pub enum Column {
     Double,
     /// JSON.
     Json,
+    /// INT UNSIGNED.
+    #[doc(hidden)]
+    UInt32,
 }
 
 impl Column {
@@ -203,6 +206,9 @@ impl Column {
             Self::Long => FieldType::new(TypeCode::LongBlob).with_collation(collation),
             Self::Int => FieldType::int(),
             Self::UInt => FieldType::uint(),
+            Self::UInt32 => {
+                FieldType { length: 10, ..FieldType::new(TypeCode::Long).with_flags(TypeFlags::UNSIGNED) }
+            }
             Self::DateTime => FieldType::datetime(0),
             Self::DateTime6 => FieldType::datetime(6),
             Self::Time6 => FieldType::duration(6),

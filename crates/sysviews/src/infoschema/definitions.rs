@@ -4,7 +4,7 @@ mod more;
 
 pub(crate) use more::*;
 
-use crate::Column::{self, DateTime, Double, Int, Json, Long, UInt};
+use crate::Column::{self, DateTime, Double, Int, Json, Long, UInt, UInt32};
 use crate::Columns;
 
 /// A name.
@@ -137,15 +137,15 @@ pub(crate) const COLUMNS: Columns = &[
     ("TABLE_SCHEMA", NAME),
     ("TABLE_NAME", NAME),
     ("COLUMN_NAME", NAME),
-    ("ORDINAL_POSITION", UInt),
+    ("ORDINAL_POSITION", UInt32),
     ("COLUMN_DEFAULT", Long),
     ("IS_NULLABLE", vc(3)),
     ("DATA_TYPE", NAME),
-    ("CHARACTER_MAXIMUM_LENGTH", UInt),
-    ("CHARACTER_OCTET_LENGTH", UInt),
-    ("NUMERIC_PRECISION", UInt),
-    ("NUMERIC_SCALE", UInt),
-    ("DATETIME_PRECISION", UInt),
+    ("CHARACTER_MAXIMUM_LENGTH", Int),
+    ("CHARACTER_OCTET_LENGTH", Int),
+    ("NUMERIC_PRECISION", UInt32),
+    ("NUMERIC_SCALE", UInt32),
+    ("DATETIME_PRECISION", UInt32),
     ("CHARACTER_SET_NAME", NAME),
     ("COLLATION_NAME", NAME),
     ("COLUMN_TYPE", Long),
@@ -269,9 +269,9 @@ pub(crate) const PARAMETERS: Columns = &[
     ("DATA_TYPE", NAME),
     ("CHARACTER_MAXIMUM_LENGTH", Int),
     ("CHARACTER_OCTET_LENGTH", Int),
-    ("NUMERIC_PRECISION", UInt),
+    ("NUMERIC_PRECISION", UInt32),
     ("NUMERIC_SCALE", Int),
-    ("DATETIME_PRECISION", UInt),
+    ("DATETIME_PRECISION", UInt32),
     ("CHARACTER_SET_NAME", NAME),
     ("COLLATION_NAME", NAME),
     ("DTD_IDENTIFIER", Long),
@@ -345,9 +345,9 @@ pub(crate) const ROUTINES: Columns = &[
     ("DATA_TYPE", NAME),
     ("CHARACTER_MAXIMUM_LENGTH", Int),
     ("CHARACTER_OCTET_LENGTH", Int),
-    ("NUMERIC_PRECISION", UInt),
+    ("NUMERIC_PRECISION", UInt32),
     ("NUMERIC_SCALE", Int),
-    ("DATETIME_PRECISION", UInt),
+    ("DATETIME_PRECISION", UInt32),
     ("CHARACTER_SET_NAME", NAME),
     ("COLLATION_NAME", NAME),
     ("DTD_IDENTIFIER", Long),

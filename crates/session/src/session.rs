@@ -533,13 +533,17 @@ pub fn abandon_load(session: &mut Session) {
 }
 
 /// Computes all rows of a cursor now if its prepared statement may use variables, which later statements can change.
+///
+/// Otherwise it computes only the first rows. Drivers apply their query timeout to the execution and not to a fetch,
+/// and most of the time and the errors of a query precede its first row.
 pub fn settle_cursor(
     session: &mut Session,
     id: u32,
-    rows: crate::RecordSet,
+    mut rows: crate::RecordSet,
 ) -> futures::future::BoxFuture<'_, Result<crate::RecordSet, SqlError>> {
     Box::pin(async move {
         if !session.prepared.by_id(id).is_some_and(|prepared| prepared.text.contains('@')) {
+            rows.fetch(0).await?;
             return Ok(rows);
         }
         let ctx = session.env.exec_context(session.env.eval_context(&session.transaction));

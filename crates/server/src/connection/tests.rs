@@ -324,6 +324,20 @@ async fn a_cursor_returns_as_many_rows_as_were_asked_for() {
 }
 
 #[tokio::test]
+async fn an_error_before_the_first_row_of_a_cursor_fails_the_execution() {
+    let mut server = Fixture::start().await;
+    let client = &mut server.admin;
+    let id = client.prepare("SELECT id + 9223372036854775807 FROM t").await;
+    client.send(0x17, &[&id[..], &[1, 1, 0, 0, 0]].concat()).await;
+    client.section().await.unwrap();
+    client.send(0x1c, &[&id[..], &1_u32.to_le_bytes()].concat()).await;
+    assert!(client.section().await.unwrap().is_empty());
+    client.query("INSERT INTO t VALUES (1, '')").await.unwrap();
+    client.send(0x17, &[&id[..], &[1, 1, 0, 0, 0]].concat()).await;
+    assert_eq!(client.section().await.unwrap_err().0, 1690);
+}
+
+#[tokio::test]
 async fn a_cursor_is_independent_of_later_statements() {
     let mut server = Fixture::start().await;
     let mut client = server.app().await;

@@ -194,7 +194,7 @@ impl Session {
                 if let Some((maintain, names)) = alter.and_then(tidewater_schema::maintenance_of) {
                     on_heap(|| tidewater_schema::maintain_partitions(cx, maintain, names)).await.map(Some)
                 } else if let Some(tables) = alter.and_then(tidewater_analyze::analysis_of) {
-                    on_heap(|| analyze::Host(&mut *self).analyze(cx, &tables)).await.map(|_| None)
+                    on_heap(|| analyze::Host(&mut *self).analyze(cx, &tables)).await
                 } else {
                     return on_heap(|| schema::Host::new(self).define(cx, statement, sql))
                         .await

@@ -37,7 +37,7 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
             ROLE_AUTHORIZATIONS,
             Rows::computed(|source| source.privileges.applicable_role_rows()),
         ),
-        of_server("CHARACTER_SETS", CHARACTER_SETS, Rows::computed(|_| server_tables::character_sets())),
+        of_server("CHARACTER_SETS", CHARACTER_SETS, Rows::computed(server_tables::character_sets)),
         table(
             "CHECK_CONSTRAINTS",
             CHECK_CONSTRAINTS,
@@ -49,7 +49,7 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
             CLUSTER_PROCESSLIST,
             Rows::fetched(cluster_tables::cluster_processes),
         ),
-        of_server("COLLATIONS", COLLATIONS, Rows::computed(|_| server_tables::collations())),
+        of_server("COLLATIONS", COLLATIONS, Rows::computed(server_tables::collations)),
         of_server(
             "COLLATION_CHARACTER_SET_APPLICABILITY",
             COLLATION_CHARACTER_SET_APPLICABILITY,

@@ -1,12 +1,14 @@
 //! STATISTICS, KEY_COLUMN_USAGE, TABLE_CONSTRAINTS, REFERENTIAL_CONSTRAINTS.
 
-use tidewater_catalog::{ForeignKeyInfo, TableInfo};
+use tidewater_catalog::{ForeignKeyInfo, IndexInfo, TableInfo};
 use tidewater_codec::IndexId;
 use tidewater_stats::{StatsProvider, TableStats};
 use tidewater_types::Datum;
 
 use super::columns::expression_text;
 use super::{Located, Row, Source, optional, text};
+
+const FULLTEXT: &str = "FULLTEXT";
 
 /// One column of a key as listings show it. The integer primary key that is the handle has no index in the catalog,
 /// but clients must see it.
@@ -50,7 +52,7 @@ impl KeyPart {
             text(self.key),
             Datum::Int(self.position),
             optional(self.column),
-            text(if self.descending { "D" } else { "A" }),
+            optional((self.kind != FULLTEXT).then_some(if self.descending { "D" } else { "A" })),
             Datum::Int(cardinality),
             self.sub_part.map_or(Datum::Null, Datum::Int),
             Datum::Null,
@@ -104,20 +106,26 @@ pub(crate) fn key_parts(table: &TableInfo) -> Vec<KeyPart> {
                 nullable,
                 descending: index.descending.contains(&position),
                 global: index.global,
-                kind: match index.kind {
-                    _ if index.vector_metric().is_some() => "HNSW",
-                    _ if index.spatial => "SPATIAL",
-                    _ if index.fulltext.is_some() => "FULLTEXT",
-                    2 => "HASH",
-                    3 => "RTREE",
-                    _ => "BTREE",
-                },
+                kind: structure(index),
                 comment: index.comment.clone(),
                 visible: !index.invisible,
             });
         }
     }
     parts
+}
+
+/// As in InnoDB, `USING` does not change the structure of an index.
+fn structure(index: &IndexInfo) -> &'static str {
+    if index.vector_metric().is_some() {
+        "HNSW"
+    } else if index.spatial {
+        "SPATIAL"
+    } else if index.fulltext.is_some() {
+        FULLTEXT
+    } else {
+        "BTREE"
+    }
 }
 
 pub(super) fn statistics(source: &Source, tables: &[Located<'_>]) -> Vec<Row> {

@@ -32,13 +32,14 @@ pub(crate) fn engines() -> Vec<Row> {
     ]]
 }
 
-pub(super) fn character_sets() -> Vec<Row> {
+pub(super) fn character_sets(source: &Source) -> Vec<Row> {
+    let globals = source.node.services.variables.values();
     sorted_charsets()
         .into_iter()
         .map(|charset| {
             vec![
                 text(charset.name()),
-                text(charset.default_collation().name()),
+                text(globals.default_collation(charset).name()),
                 text(charset.description()),
                 Datum::UInt(charset.max_bytes() as u64),
             ]
@@ -59,8 +60,9 @@ fn collation_row(collation: Collation, default: Collation) -> Row {
     ]
 }
 
-pub(super) fn collations() -> Vec<Row> {
-    collations_with(Charset::default_collation)
+pub(super) fn collations(source: &Source) -> Vec<Row> {
+    let globals = source.node.services.variables.values();
+    collations_with(|charset| globals.default_collation(charset))
 }
 
 /// The collations, with these as the defaults of their character sets.

@@ -82,7 +82,7 @@ pub(super) fn engines() -> Table {
     )
 }
 
-/// Here the default of `utf8mb4` is what `default_collation_for_utf8mb4` says, in the information schema it is not.
+/// The defaults follow the session's `default_collation_for_utf8mb4`, and in the information schema the global one.
 pub(super) fn charsets(variables: &SessionVariables) -> Table {
     let rows = server_tables::sorted_charsets()
         .into_iter()

@@ -462,9 +462,9 @@ impl Logical {
     pub(crate) fn has_at_most_one_row(&self) -> bool {
         deeper(|| match self {
             Logical::DataSource(source) => source.has_at_most_one_row(),
-            Logical::Selection { child, .. } | Logical::Projection { child, .. } => {
-                child.has_at_most_one_row()
-            }
+            Logical::Selection { child, .. }
+            | Logical::Projection { child, .. }
+            | Logical::Lock { child, .. } => child.has_at_most_one_row(),
             // A key of the join that consists of left columns leaves one row for each left row.
             Logical::Join(join) if join.kind != JoinKind::RightOuter && join.left.has_at_most_one_row() => {
                 let left = join.left.column_ids();

@@ -90,13 +90,23 @@ pub(crate) struct Alternative<'p> {
     pub(crate) inputs: Vec<(Vec<usize>, &'p Logical)>,
     /// Cost that its operators do not account for.
     pub(crate) overhead: f64,
-    /// It competes only where a limit takes the first rows.
-    pub(crate) needs_limit: bool,
+    pub(crate) benefit: Benefit,
+}
+
+/// Why an alternative is offered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Benefit {
+    /// It may be cheaper.
+    Cost,
+    /// It may be cheaper where a limit takes the first rows of an order.
+    EarlyEnd,
+    /// It costs no more and locks less, so no estimate has to confirm it.
+    FewerLocks,
 }
 
 impl<'p> Alternative<'p> {
     fn new(plan: Logical, inputs: Vec<(Vec<usize>, &'p Logical)>) -> Self {
-        Self { plan, inputs, overhead: 0.0, needs_limit: false }
+        Self { plan, inputs, overhead: 0.0, benefit: Benefit::Cost }
     }
 }
 

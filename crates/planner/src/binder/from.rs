@@ -306,7 +306,8 @@ impl Binder<'_> {
             lock: None,
             locks_ranges: self.writing || self.cx.eval.in_dml,
             is_write_target: false,
-            avoids_scan: false,
+            has_one_outer_row: false,
+            is_looked_up: false,
             keeps_key_order: false,
             table,
         };

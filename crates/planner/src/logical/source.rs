@@ -45,8 +45,11 @@ pub(crate) struct DataSource {
     pub locks_ranges: bool,
     /// It is a target of the UPDATE or DELETE.
     pub is_write_target: bool,
-    /// It is the inner side of an apply, whose ranges are preferred to a scan whatever the estimates are.
-    pub avoids_scan: bool,
+    /// It is the inner side of an apply that has one outer row at most.
+    pub has_one_outer_row: bool,
+    /// It is the inner side of an apply that stands for an index join, and must be read by the joined key. Any other
+    /// path looks cheap if a match is expected early, but is read to its end for each outer row without one.
+    pub is_looked_up: bool,
     /// Unless another order is required, rows come in that of the key by which they are read, as in InnoDB.
     pub keeps_key_order: bool,
 }

@@ -40,6 +40,9 @@ impl Optimizer<'_> {
         let pruned = source.pruned(self.eval)?;
         let source = pruned.as_ref().unwrap_or(source);
         let mut paths = self.paths_for(source, required);
+        if source.is_looked_up && paths.iter().any(|path| path.has_outer_key(source)) {
+            paths.retain(|path| path.has_outer_key(source));
+        }
         self.force_choice(&mut paths);
         let no_partition = matches!(
             source.table.partitions.as_ref().map(|partitions| &partitions.left),
@@ -77,7 +80,7 @@ impl Optimizer<'_> {
         let (restricted, whole): (Vec<&Path>, Vec<&Path>) = paths.iter().partition(|path| path.is_restricted);
         // If one unknown range is wide, its index costs a few times as much as a scan of the table. If it is narrow,
         // the scan can cost thousands of times as much.
-        let avoids_scan = source.avoids_scan && !restricted.is_empty();
+        let avoids_scan = source.has_one_outer_row && !restricted.is_empty();
         let may_scan_table = paths.iter().any(|path| path.index.is_none());
         for path in restricted.into_iter().chain(whole) {
             let direction =

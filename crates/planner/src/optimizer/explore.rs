@@ -7,7 +7,7 @@ use super::reader::Task;
 use super::{Optimizer, Required};
 use crate::PlanError;
 use crate::logical::Logical;
-use crate::rules::{Alternative, alternatives};
+use crate::rules::{Alternative, Benefit, alternatives};
 
 /// A cheaper plan runs in about the time that a second search would take.
 const EXPLORED_COST_MIN: f64 = 2000.0;
@@ -25,17 +25,32 @@ impl Optimizer<'_> {
         mut best: Task,
     ) -> Result<Task, PlanError> {
         let mut bound = best.cost_at_root() * COST_SHARE_MAX;
+        let ends_early = required.has_order() && required.rows_wanted.is_some();
         for form in self.other_forms(plan, best.cost) {
-            if form.needs_limit && required.rows_wanted.is_none() {
+            if (form.benefit == Benefit::EarlyEnd && !ends_early) || !self.finds_keys(&form.plan) {
                 continue;
             }
             let mut task = self.search(&form.plan, required)?;
             task.cost += form.overhead;
-            if task.cost_at_root() < bound {
+            if task.cost_at_root() < bound || form.benefit == Benefit::FewerLocks {
                 (bound, best) = (task.cost_at_root(), task);
             }
         }
         Ok(best)
+    }
+
+    /// Whether the table that an apply has to look up has a path for its key. Hints and collations can rule that out.
+    fn finds_keys(&self, form: &Logical) -> bool {
+        let mut finds = true;
+        form.for_each(&mut |node| {
+            if let Logical::DataSource(source) = node
+                && source.is_looked_up
+            {
+                finds &= source.storage.allows_rows
+                    && self.paths(source).iter().any(|path| path.has_outer_key(source));
+            }
+        });
+        finds
     }
 
     /// The alternatives to a plan. They are generated once, if its `cost` justifies that.
@@ -56,7 +71,7 @@ impl Optimizer<'_> {
         }
         rules.next_id = self.next_id;
         let mut forms = Vec::new();
-        for Alternative { plan: form, inputs, overhead, needs_limit } in
+        for Alternative { plan: form, inputs, overhead, benefit } in
             alternatives(plan, &self.estimator, rules)
         {
             let form = Rc::new(form);
@@ -65,7 +80,7 @@ impl Optimizer<'_> {
             }
             self.estimator.assume_rows(&form, self.estimator.rows(plan));
             self.read_columns.note_form(&form, plan);
-            forms.push(Form { plan: form, overhead, needs_limit });
+            forms.push(Form { plan: form, overhead, benefit });
         }
         self.next_id = rules.next_id;
         self.forms_left = self.forms_left.saturating_sub(forms.len());

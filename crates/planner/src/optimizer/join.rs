@@ -323,7 +323,7 @@ impl Optimizer<'_> {
         required: &Required,
     ) -> Result<Task, PlanError> {
         let any = Required::none();
-        if has_order_of_inner(join, required) || takes_first_matches(join, required) {
+        if has_order_of_inner(join, required) {
             return self.apply_in_order(plan, join, [&any, required], 1.0);
         }
         let unordered = self.apply_in_order(plan, join, [&any, &any], 1.0)?;
@@ -394,16 +394,6 @@ impl Optimizer<'_> {
 /// `WHERE id > (SELECT ..) ORDER BY id LIMIT 10`.
 pub(super) fn has_order_of_inner(join: &Join, required: &Required) -> bool {
     join.apply && join.kind == JoinKind::Inner && orders_for_one_row(&join.left, &join.right, required)
-}
-
-/// Whether a limit without an order ends the only run of an apply's table.
-fn takes_first_matches(join: &Join, required: &Required) -> bool {
-    required.rows_wanted.is_some()
-        && !required.has_order()
-        && join.kind == JoinKind::Inner
-        && join.conditions.is_empty()
-        && matches!(join.right, Logical::DataSource(_))
-        && join.left.has_at_most_one_row()
 }
 
 /// Whether an apply can stop at a limit if its outer rows come in the order.

@@ -15,6 +15,7 @@ use tidewater_types::deeper;
 use super::Required;
 use super::reader::Task;
 use crate::logical::Logical;
+use crate::rules::Benefit;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GroupId(usize);
@@ -39,8 +40,7 @@ pub(super) struct Form {
     pub(super) plan: Rc<Logical>,
     /// Cost that its operators do not account for.
     pub(super) overhead: f64,
-    /// It competes only where a limit takes the first rows.
-    pub(super) needs_limit: bool,
+    pub(super) benefit: Benefit,
 }
 
 /// The cheapest plan of a group with some properties.

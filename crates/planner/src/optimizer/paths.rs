@@ -55,6 +55,16 @@ impl Path {
         source.conditions.iter().enumerate().filter_map(move |(at, own)| is_left(at).then_some(own))
     }
 
+    /// Whether an equality with a value of the outer row fixes one of its columns.
+    pub(super) fn has_outer_key(&self, source: &DataSource) -> bool {
+        let is_fixed = |operand: &Expr| {
+            let mut fixed = self.key.iter().take(self.fixed_columns);
+            matches!(operand, Expr::Column(column) if fixed.any(|(_, own)| own.unique_id == column.unique_id))
+        };
+        let mut equalities = source.conditions.iter().filter_map(|condition| condition.as_call("eq"));
+        equalities.any(|call| call.args.iter().any(is_fixed) && call.args.iter().any(Expr::is_correlated))
+    }
+
     /// Whether the ranges go on from the columns of an index to those of the handle.
     pub(super) fn reaches_handle(&self) -> bool {
         let width = self.key.len();

@@ -21,6 +21,9 @@ const SHORT_SHARE_MAX: f64 = 0.05;
 impl Optimizer<'_> {
     /// The cheapest read of a table from any engine.
     pub(super) fn read_table(&mut self, source: &DataSource, required: &Required) -> Result<Task, PlanError> {
+        if source.is_looked_up {
+            return self.best_access(source, required);
+        }
         if !source.allows_columns() {
             return self.read_rows(source, required);
         }

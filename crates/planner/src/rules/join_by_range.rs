@@ -15,7 +15,7 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::{JoinKind, LockWait, ScanColumn};
 use tidewater_types::TypeCode;
 
-use super::{Alternative, RuleContext, outer_instants};
+use super::{Alternative, Benefit, RuleContext, outer_instants};
 use crate::equality::matches_one_value;
 use crate::estimate::Estimator;
 use crate::expr_tools::{as_call, covered_by};
@@ -56,38 +56,42 @@ pub(super) fn offer<'p>(
     sides
         .filter_map(|(outer, inner)| {
             let restarts = (estimator.rows(outer) - 1.0).max(0.0);
-            let mut needs_limit = false;
-            let counted = if is_beyond_index_join(outer, inner, &join.conditions) {
-                if inner.locks_ranges() { (restarts - RESTARTS_FOR_LOCKS).max(0.0) } else { restarts }
+            let (counted, lookup) = if is_beyond_index_join(outer, inner, &join.conditions) {
+                (if inner.locks_ranges() { (restarts - RESTARTS_FOR_LOCKS).max(0.0) } else { restarts }, None)
             } else if !has_key_ranges(outer, inner, &join.conditions) {
                 return None;
             } else if join.equalities().is_empty() {
-                restarts
+                (restarts, None)
             } else if join.kind.is_semi() && !join.has_one_match(cx.eval) {
-                restarts_for_first_match(outer, inner, restarts)
+                let (counted, benefit) = first_match(outer, inner, restarts);
+                (counted, Some(benefit))
             } else if join.kind == JoinKind::Inner && outer.has_at_most_one_row() {
-                needs_limit = true;
-                0.0
+                (0.0, Some(Benefit::EarlyEnd))
             } else {
                 return None;
             };
-            let (plan, inputs) = (as_apply(join, &join.conditions, outer, inner, cx), vec![(vec![0], outer)]);
-            Some(Alternative { plan, inputs, overhead: counted * RESTART_COST, needs_limit })
+            let mut inner = inner.clone();
+            if let Logical::DataSource(source) = &mut inner {
+                source.is_looked_up = lookup.is_some();
+            }
+            let (plan, inputs) =
+                (as_apply(join, &join.conditions, outer, &inner, cx), vec![(vec![0], outer)]);
+            let benefit = lookup.unwrap_or(Benefit::Cost);
+            Some(Alternative { plan, inputs, overhead: counted * RESTART_COST, benefit })
         })
         .collect()
 }
 
-/// The restarts that count against an apply that stops at the first match of a key.
-fn restarts_for_first_match(outer: &Logical, inner: &Logical, restarts: f64) -> f64 {
+/// The restarts that count against an apply that stops at the first match of a key, and its benefit.
+fn first_match(outer: &Logical, inner: &Logical, restarts: f64) -> (f64, Benefit) {
     let mut is_guess = false;
     outer.for_each(&mut |node| is_guess |= matches!(node, Logical::DataSource(own) if own.stats.pseudo));
-    if outer.has_at_most_one_row() {
-        0.0
-    } else if inner.locks_ranges() && !is_guess {
-        (restarts - RESTARTS_FOR_LOCKS).max(0.0)
-    } else {
+    match (outer.has_at_most_one_row(), inner.locks_ranges()) {
+        (true, true) => (0.0, Benefit::FewerLocks),
+        (true, false) => (0.0, Benefit::Cost),
+        (false, true) if !is_guess => ((restarts - RESTARTS_FOR_LOCKS).max(0.0), Benefit::Cost),
         // An estimate of one outer row is often far too low.
-        restarts + 1.0
+        (false, _) => (restarts + 1.0, Benefit::Cost),
     }
 }
 
@@ -136,8 +140,7 @@ fn as_apply(
         Expr::Correlated { unique_id, slot: cx.slot_count - 1, field_type, name }
     };
     if let Logical::DataSource(source) = rows {
-        // A scan looks cheap if a match is expected early, but reads the whole table for each outer row without one.
-        source.avoids_scan = outer.has_at_most_one_row() || join.kind.is_semi();
+        source.has_one_outer_row = outer.has_at_most_one_row();
         let mut filters: Vec<Expr> =
             conditions.iter().map(|own| own.clone().map_columns(&mut correlate)).collect();
         outer_instants::add_to(&mut filters, cx.eval);

@@ -24,10 +24,10 @@ const SHAPES: [&str; 14] = [
     "SELECT n FROM TABLE t WHERE k = (SELECT k FROM owner WHERE id = ?) ORDER BY n LIMIT 3",
     "SELECT id FROM owner o WHERE id = ? AND NOT EXISTS (SELECT * FROM TABLE t WHERE t.k = o.k)",
     "SELECT EXISTS (SELECT * FROM TABLE t WHERE t.k = o.k AND t.id > o.id) FROM owner o WHERE id = ?",
-    "SELECT COUNT(*) FROM (SELECT 1 FROM owner o JOIN TABLE t ON t.k = o.k WHERE o.id = ? LIMIT 2) first",
+    "SELECT t.id FROM owner o JOIN TABLE t ON t.k = o.k WHERE o.id = 3 ORDER BY t.id LIMIT 2",
     "SELECT id FROM plain WHERE (k, n) IN (SELECT k, id FROM TABLE t WHERE id IN (?, 4, 8, 9)) ORDER BY id",
     "SELECT id FROM owner WHERE id <> ? AND k NOT IN (SELECT id FROM TABLE t) ORDER BY id",
-    "SELECT id FROM owner WHERE k NOT IN (SELECT k FROM TABLE t) ORDER BY id",
+    "SELECT id FROM owner WHERE id = ? AND k NOT IN (SELECT k FROM TABLE t)",
     "SELECT id FROM owner WHERE k NOT IN (SELECT id FROM TABLE t WHERE id > ? * 1000) ORDER BY id",
     "SELECT o.name FROM owner o LEFT JOIN TABLE t ON t.id = o.k + 9 ORDER BY o.id",
 ];

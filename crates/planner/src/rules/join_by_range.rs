@@ -58,10 +58,10 @@ pub(super) fn offer<'p>(
             let restarts = (estimator.rows(outer) - 1.0).max(0.0);
             let (counted, lookup) = if is_beyond_index_join(outer, inner, &join.conditions) {
                 (if inner.locks_ranges() { (restarts - RESTARTS_FOR_LOCKS).max(0.0) } else { restarts }, None)
-            } else if !has_key_ranges(outer, inner, &join.conditions) {
-                return None;
             } else if join.equalities().is_empty() {
-                (restarts, None)
+                (has_key_ranges(outer, inner, &join.conditions).then_some(restarts)?, None)
+            } else if !joins_indexed_column(inner, &join.conditions) {
+                return None;
             } else if join.kind.is_semi() && !join.has_one_match(cx.eval) {
                 let (counted, benefit) = first_match(outer, inner, restarts);
                 (counted, Some(benefit))
@@ -177,6 +177,18 @@ fn is_locked_by_key(join: &Join) -> bool {
     };
     // A limit below SKIP LOCKED would end at a row that is skipped.
     *wait != LockWait::SkipLocked && source.hints.joins.is_empty() && join.conditions.iter().any(names_key)
+}
+
+/// Whether an equality names a column of a key of the inner table. Constants may fix the columns before it.
+fn joins_indexed_column(inner: &Logical, conditions: &[Expr]) -> bool {
+    let Logical::DataSource(source) = inner else { return false };
+    let parts = source.table.info.ordered_indices().flat_map(|index| &index.columns);
+    let mut columns = parts.filter_map(|part| source.column(&ScanColumn::Column(part.offset)));
+    let operands = || conditions.iter().filter_map(|own| own.as_call("eq")).flat_map(|call| &call.args);
+    source.hints.joins.is_empty()
+        && columns.any(|key| {
+            operands().any(|own| matches!(own, Expr::Column(own) if own.unique_id == key.unique_id))
+        })
 }
 
 /// Whether each outer row restricts a key of the inner table.

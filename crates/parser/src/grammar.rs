@@ -201,6 +201,8 @@ impl Cursor<'_> {
         let mut depth = 0usize;
         for (index, lexeme) in self.lexemes.iter().enumerate().skip(self.position) {
             match lexeme.kind {
+                // This opens the query itself, so a later UPDATE belongs to its locking clause.
+                Kind::LeftParen if depth == 0 && self.lexeme(index - 1).kind == Kind::RightParen => break,
                 Kind::LeftParen => depth += 1,
                 Kind::RightParen => depth = depth.saturating_sub(1),
                 Kind::Word if depth == 0 => {

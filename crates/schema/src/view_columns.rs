@@ -7,9 +7,9 @@ use tidewater_expr::EvalContext;
 use tidewater_planner::PlanError;
 use tidewater_planner::internal::view_output;
 use tidewater_statement::error::from_plan;
-use tidewater_types::{SqlError, TypeFlags};
+use tidewater_types::{SqlError, TypeCode, TypeFlags};
 
-use crate::selected::{declared_type, inherit_attributes};
+use crate::selected::{declared_type, inherit_attributes, stored_type};
 
 /// Returns a view with the current types, defaults and comments of its columns, and any other table unchanged.
 ///
@@ -32,6 +32,10 @@ pub fn with_current_columns<'t>(
     let mut view = table.clone();
     for (column, field) in view.columns.iter_mut().zip(&fields) {
         let mut field_type = declared_type(&query, field, field.field_type.clone());
+        // No column can be declared with the type of NULL, so drivers do not know its name.
+        if field_type.code == TypeCode::Null {
+            field_type = stored_type(&field_type);
+        }
         // A join or grouping need not keep the keys of a table.
         field_type.flags.remove(TypeFlags::PRI_KEY | TypeFlags::UNIQUE_KEY | TypeFlags::MULTIPLE_KEY);
         *column = ColumnInfo::new(column.id, column.name.as_str(), column.offset, field_type);

@@ -83,6 +83,11 @@ impl OpenTransaction {
         });
     }
 
+    /// Whether nothing but SAVEPOINT has used the transaction.
+    pub(super) fn has_only_savepoints(&self) -> bool {
+        !self.savepoints.is_empty() && self.schema_changes.is_none() && self.is_unused()
+    }
+
     fn is_unused(&self) -> bool {
         self.view.is_none() && self.touched.is_empty() && self.locks.count() == 0 && !self.has_changes()
     }

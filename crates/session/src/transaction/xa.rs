@@ -205,7 +205,10 @@ impl TransactionState {
     }
 
     async fn start_branch(&mut self, env: &Environment, xid: &Xid) -> Result<(), SqlError> {
-        if self.is_active(env) || self.table_locks.locked_tables().is_some() {
+        // In MySQL, SAVEPOINT does not begin a transaction, and a branch discards the savepoints before it.
+        let has_only_savepoints =
+            !self.explicit && self.current.as_ref().is_some_and(|open| open.has_only_savepoints());
+        if (self.is_active(env) && !has_only_savepoints) || self.table_locks.locked_tables().is_some() {
             return Err(OUTSIDE.with(&[]));
         }
         let registry = env.db.extension::<OpenBranches>().expect("a built-in extension");
@@ -213,7 +216,13 @@ impl TransactionState {
         if prepared.map_err(|error| from_txn(&error))?.is_some() || !registry.0.lock().insert(name_of(xid)) {
             return Err(DUPLICATE.with(&[]));
         }
-        self.xa = Some(Branch { xid: xid.clone(), state: State::Active, registry });
+        // It holds the name from here on, also if the statement is dropped while it waits.
+        let branch = Branch { xid: xid.clone(), state: State::Active, registry };
+        if has_only_savepoints {
+            self.next = self.chained_settings();
+            on_heap(|| self.rollback(env)).await;
+        }
+        self.xa = Some(branch);
         self.next.pessimistic = Some(true);
         self.fix_transaction_settings(env);
         self.explicit = true;

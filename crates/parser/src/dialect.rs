@@ -218,6 +218,7 @@ impl TidewaterDialect {
                             || matches!(next, Token::Word(word) if matches!(
                                 word.keyword,
                                 Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT | Keyword::ORDER | Keyword::LIMIT
+                                    | Keyword::FOR
                             ));
                         if !continues {
                             return false;

@@ -76,11 +76,16 @@ impl Connection {
         };
         match result {
             Ok(StatementResult::Rows(rows)) if cursor && !rows.is_followed() => {
+                let fields = rows.fields().clone();
                 let settling = settle_cursor(&mut self.session, id, rows);
                 let settled = attended(&mut self.stream, &self.process, pin!(settling)).await;
                 match settled {
                     Ok(rows) => self.open_cursor(id, rows),
-                    Err(error) => self.send_error(&error),
+                    Err(error) => {
+                        // As in MySQL, the columns come first. Only then does Connector/J report its own timeout.
+                        self.send_columns(&fields)?;
+                        self.send_error(&error)
+                    }
                 }
             }
             Ok(result) => self.send_result(result, RowFormat::Binary, false).await.map(drop),

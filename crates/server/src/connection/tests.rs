@@ -334,6 +334,7 @@ async fn an_error_before_the_first_row_of_a_cursor_fails_the_execution() {
     assert!(client.section().await.unwrap().is_empty());
     client.query("INSERT INTO t VALUES (1, '')").await.unwrap();
     client.send(0x17, &[&id[..], &[1, 1, 0, 0, 0]].concat()).await;
+    assert_eq!(client.packet().await.unwrap(), [1_u8], "the number of columns precedes the error");
     assert_eq!(client.section().await.unwrap_err().0, 1690);
 }
 

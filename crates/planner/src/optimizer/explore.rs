@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::memo::Form;
 use super::reader::Task;
-use super::{Optimizer, Required};
+use super::{Optimizer, Path, Required};
 use crate::PlanError;
 use crate::logical::Logical;
 use crate::rules::{Alternative, Benefit, alternatives};
@@ -46,8 +46,12 @@ impl Optimizer<'_> {
             if let Logical::DataSource(source) = node
                 && source.is_looked_up
             {
-                finds &= source.storage.allows_rows
-                    && self.paths(source).iter().any(|path| path.has_outer_key(source));
+                // Outer rows with the same key would each filter all its matches, which a join reads once.
+                let serves = |path: &Path| {
+                    path.has_outer_key(source)
+                        && (source.has_one_outer_row || path.uses_all_outer_values(source))
+                };
+                finds &= source.storage.allows_rows && self.paths(source).iter().any(serves);
             }
         });
         finds

@@ -65,6 +65,13 @@ impl Path {
         equalities.any(|call| call.args.iter().any(is_fixed) && call.args.iter().any(Expr::is_correlated))
     }
 
+    /// Whether the ranges use every condition on the outer row.
+    pub(super) fn uses_all_outer_values(&self, source: &DataSource) -> bool {
+        let Ranges::Dynamic(ranges) = &self.ranges else { return false };
+        let count = |conditions: &[Expr]| conditions.iter().filter(|own| own.is_correlated()).count();
+        count(&ranges.conditions) == count(&source.conditions)
+    }
+
     /// Whether the ranges go on from the columns of an index to those of the handle.
     pub(super) fn reaches_handle(&self) -> bool {
         let width = self.key.len();

@@ -81,3 +81,22 @@ async fn few_rows_are_read_and_equal_those_of_a_scan() {
     assert!(wide.is_empty(), "these read a whole range: {wide:#?}");
     database.close().await;
 }
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_search_without_a_match_is_not_repeated_for_each_outer_row() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    load(&mut session, "indexed", ", KEY (k), KEY (n) INVISIBLE").await;
+    for (search, is_repeated) in [
+        ("plain t WHERE t.k = o.k", true),
+        ("plain t IGNORE INDEX (k) WHERE t.k = o.k", false),
+        ("plain t WHERE t.n = o.k", false),
+        ("plain t WHERE t.k = o.k AND t.id > o.id", true),
+        ("plain t WHERE t.k = o.k AND t.n < o.id", false),
+    ] {
+        let sql = format!("EXPLAIN DELETE FROM owner o WHERE NOT EXISTS (SELECT * FROM {search})");
+        let Answer::Rows(plan) = must(&mut session, &sql).await else { panic!("{sql}") };
+        assert_eq!(plan.iter().any(|node| node[0].contains("Apply")), is_repeated, "{sql}");
+    }
+    database.close().await;
+}

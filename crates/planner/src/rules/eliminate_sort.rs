@@ -52,7 +52,7 @@ fn strip(plan: &mut Logical) {
 }
 
 /// `JSON_ARRAYAGG` has no `ORDER BY`, so applications sort its input in a derived table.
-fn shows_input_order(call: &AggregateCall) -> bool {
+pub(super) fn shows_input_order(call: &AggregateCall) -> bool {
     use AggregateFunction as A;
     matches!(call.function, A::GroupConcat | A::JsonArrayAgg | A::JsonObjectAgg) && call.order_by.is_empty()
 }

@@ -7,6 +7,7 @@ use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
 use super::RuleContext;
+use super::eliminate_sort::shows_input_order;
 use super::push_down_aggregation::ignores_repeats;
 use crate::PlanError;
 use crate::expr_tools::{collect_columns, correlated_ids};
@@ -66,6 +67,9 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
             agg.group_by.iter().for_each(|(expr, _)| collect_columns(expr, &mut used));
             for (call, _) in &agg.aggregates {
                 call.inputs().for_each(|expr| collect_columns(expr, &mut used));
+            }
+            if agg.aggregates.iter().any(|(call, _)| shows_input_order(call)) {
+                used.extend(ordering_column(&agg.child));
             }
             prune(&mut agg.child, &used, ctx)?;
             if agg.aggregates.iter().all(|(call, _)| call.distinct || ignores_repeats(call)) {
@@ -168,7 +172,12 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
             by.iter().for_each(|item| collect_columns(&item.expr, &mut used));
             prune(child, &used, ctx)?;
         }
-        Logical::Limit { child, .. } | Logical::MaxOneRow { child } => prune(child, required, ctx)?,
+        Logical::Limit { child, .. } => {
+            let mut used = required.clone();
+            used.extend(ordering_column(child));
+            prune(child, &used, ctx)?;
+        }
+        Logical::MaxOneRow { child } => prune(child, required, ctx)?,
         Logical::Lock { child, targets, .. } => {
             let mut used = required.clone();
             for target in targets {
@@ -179,6 +188,30 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
         Logical::Dual { schema, .. } => schema.retain(|column| required.contains(&column.unique_id)),
     }
     Ok(())
+}
+
+/// A column that keeps the window which sorts these rows, if it is required.
+///
+/// MySQL computes a window function even if nothing reads it. Drizzle relies on that: it sorts the input of `LIMIT` and
+/// `JSON_ARRAYAGG` with an unread `ROW_NUMBER()`.
+fn ordering_column(plan: &Logical) -> Option<u64> {
+    match plan {
+        Logical::Window(window) if window.has_keys() => {
+            window.calls.first().map(|(_, column)| column.unique_id)
+        }
+        Logical::Selection { child, .. } | Logical::Limit { child, .. } => deeper(|| ordering_column(child)),
+        Logical::Join(join) if join.kind == JoinKind::LeftOuter => deeper(|| ordering_column(&join.left)),
+        Logical::Projection { child, exprs, schema } => {
+            let below = deeper(|| ordering_column(child))?;
+            let position = exprs.iter().position(|expr| {
+                let mut read = BTreeSet::new();
+                collect_columns(expr, &mut read);
+                read.contains(&below)
+            })?;
+            schema.get(position).map(|column| column.unique_id)
+        }
+        _ => None,
+    }
 }
 
 /// Removes left joins with unread tables below an operator to which duplicate rows make no difference.

@@ -42,7 +42,9 @@ pub use tidewater_stats::KeyRange;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::ranges::derive::listed_rows;
+    pub use crate::ranges::members::only_member;
     pub use crate::ranges::repeated_hour::{add_other_passes, may_match_two_passes};
+    pub use crate::ranges::shape::shape_with_members;
 }
 
 /// Runs the examples of the README as documentation tests.

@@ -7,9 +7,9 @@
 mod condition;
 pub(crate) mod derive;
 mod interval;
-mod members;
+pub(crate) mod members;
 pub(crate) mod repeated_hour;
-mod shape;
+pub(crate) mod shape;
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 
 use tidewater_chunk::ChunkBuilder;
 use tidewater_expr::{ColumnRef, EvalContext, Expr, filter_mask};
-use tidewater_types::Datum;
+use tidewater_types::{Datum, TypeCode};
 
 use super::RangeColumn;
 use super::condition::Restriction;
@@ -30,4 +30,24 @@ pub(super) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
     let kept = values.into_iter().enumerate().filter(|(row, _)| holds.value(*row));
     let points = kept.map(|(_, value)| Bound::new(value, &column.field_type, true).map(Interval::point));
     Some(Restriction { set: points.collect::<Option<_>>()?, exact: true })
+}
+
+/// The one member of an ENUM column that an equality with a literal leaves, and the position of that condition.
+pub fn only_member(column: &RangeColumn, conditions: &[Expr], ctx: &EvalContext) -> Option<(usize, Expr)> {
+    if column.field_type.code != TypeCode::Enum {
+        return None;
+    }
+    conditions.iter().enumerate().find_map(|(position, condition)| {
+        let ([Expr::Literal { .. }, operand] | [operand, Expr::Literal { .. }]) =
+            &condition.as_call("eq")?.args[..]
+        else {
+            return None;
+        };
+        // Any other operand could depend on a parameter or an outer row.
+        let Expr::Column(_) = operand.as_call("cast").map_or(operand, |cast| &cast.args[0]) else {
+            return None;
+        };
+        let [member] = <[Interval; 1]>::try_from(restrict(condition, column, ctx)?.set).ok()?;
+        Some((position, Expr::Literal { value: member.low?.value, field_type: column.field_type.clone() }))
+    })
 }

@@ -1,10 +1,11 @@
 //! What ranges will look like when constants are not known yet.
 
-use tidewater_expr::{Expr, FunctionCall};
+use tidewater_expr::{EvalContext, Expr, FunctionCall};
 use tidewater_types::{Datum, EvalType};
 
 use super::RangeColumn;
 use super::condition::{comparable, is_column, is_operand};
+use super::members::only_member;
 
 /// What conditions with parameters or outer columns will say about a key.
 #[derive(Clone, Debug)]
@@ -23,6 +24,20 @@ pub struct Shape {
 
 /// The shape of the ranges of a key of `columns`.
 pub fn shape(columns: &[RangeColumn], conditions: &[Expr]) -> Shape {
+    shape_beside(columns, conditions, |_| None)
+}
+
+/// Like [`shape`], but the ranges also continue behind an ENUM column that equals a literal.
+pub fn shape_with_members(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -> Shape {
+    shape_beside(columns, conditions, |column| only_member(column, conditions, ctx))
+}
+
+/// `known` gives the value of a column, and the position of the condition that fixes it.
+fn shape_beside(
+    columns: &[RangeColumn],
+    conditions: &[Expr],
+    known: impl Fn(&RangeColumn) -> Option<(usize, Expr)>,
+) -> Shape {
     let mut shape = Shape {
         used: vec![false; conditions.len()],
         exact: vec![false; conditions.len()],
@@ -31,7 +46,10 @@ pub fn shape(columns: &[RangeColumn], conditions: &[Expr]) -> Shape {
         values: Vec::new(),
     };
     for column in columns {
-        let mut equal = None;
+        let mut equal = known(column).map(|(position, value)| {
+            shape.used[position] = true;
+            value
+        });
         for (position, condition) in conditions.iter().enumerate() {
             match side(condition, column) {
                 Some(("eq", value)) if equal.is_none() => {

@@ -9,7 +9,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidewater_expr::{ColumnRef, Expr, build_cast};
+use tidewater_expr::{ColumnRef, EvalContext, Expr, build_cast};
+use tidewater_plan::internal::only_member;
 use tidewater_plan::*;
 use tidewater_types::{Collation, FieldType, TypeCode};
 
@@ -106,7 +107,7 @@ impl Optimizer<'_> {
             let whole = path.key.iter().take_while(|(_, column)| column.length < 0);
             let part = |(at, (_, column)): (usize, &(ScanColumn, RangeColumn))| KeyPart {
                 column: column.clone(),
-                is_constant: constant_of(column, source).is_some(),
+                is_constant: constant_key(column, source, self.eval).is_some(),
                 lookup: self.lookup(source, path, at + 1),
             };
             whole.enumerate().map(part).collect()
@@ -249,7 +250,7 @@ impl Optimizer<'_> {
             seen.push(std::ptr::from_ref(table));
             let source = source.pruned(self.eval)?.map_or(Cow::Borrowed(&**source), Cow::Owned);
             let paths = self.paths(&source).into_iter().filter_map(|path| {
-                let values = lookup_keys(&path, pairs, &source)?;
+                let values = lookup_keys(&path, pairs, &source, self.eval)?;
                 Some((self.lookup(&source, &path, values.len()), path, values))
             });
             let paths = Vec::from_iter(paths);
@@ -442,7 +443,7 @@ pub(crate) fn compared_as(value: &Expr, collation: Collation) -> FieldType {
 }
 
 /// Values for the leading columns of a path's key, over the outer columns; `None` if all would be constants.
-fn lookup_keys(path: &Path, pairs: &[Pair<'_>], source: &DataSource) -> Option<Vec<Expr>> {
+fn lookup_keys(path: &Path, pairs: &[Pair<'_>], source: &DataSource, ctx: &EvalContext) -> Option<Vec<Expr>> {
     let mut lookup = Vec::new();
     let mut joined = 0;
     for (_, column) in &path.key {
@@ -459,8 +460,8 @@ fn lookup_keys(path: &Path, pairs: &[Pair<'_>], source: &DataSource) -> Option<V
             if column.field_type.is_integer() && !pair.compared_as.is_integer() {
                 break;
             }
-        } else if let Some(value) = constant_of(column, source) {
-            lookup.push(as_key(value, &column.field_type));
+        } else if let Some(value) = constant_key(column, source, ctx) {
+            lookup.push(value);
         } else {
             break;
         }
@@ -490,6 +491,14 @@ fn finds_all(value: &FieldType, column: &FieldType) -> bool {
         || (column.is_integer() && value.code == TypeCode::Double)
         || (value.is_time() && matches!(column.code, TypeCode::Date | TypeCode::DateTime))
         || (column.is_string() && value.is_string() && has_same_bytes())
+}
+
+/// The value to look up in a column that a condition fixes. The index of an ENUM holds the numbers of its members.
+fn constant_key(column: &RangeColumn, source: &DataSource, ctx: &EvalContext) -> Option<Expr> {
+    match only_member(column, &source.conditions, ctx) {
+        Some((_, member)) => Some(member),
+        None => constant_of(column, source).map(|value| as_key(value, &column.field_type)),
+    }
 }
 
 /// The constant a condition makes a column equal to.

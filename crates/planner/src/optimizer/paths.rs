@@ -3,7 +3,7 @@
 use tidewater_catalog::{HandleKind, IndexInfo};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_plan::ScanColumn;
-use tidewater_plan::internal::{add_other_passes, listed_rows, may_match_two_passes};
+use tidewater_plan::internal::{add_other_passes, listed_rows, may_match_two_passes, shape_with_members};
 use tidewater_stats::{ColumnStats, KeyRange, encode_values};
 use tidewater_types::FieldType;
 
@@ -291,7 +291,7 @@ impl Optimizer<'_> {
         width: usize,
     ) -> Path {
         let conditions = &source.conditions;
-        let shape = shape(&columns, conditions);
+        let shape = shape_with_members(&columns, conditions, self.eval);
         // Known values give better estimates, and show which other conditions can narrow the ranges.
         let is_known = |condition: &Expr| !condition.contains(&|part| is_unknown(part, self.eval));
         let derived = conditions.iter().all(is_known).then(|| derive(&columns, conditions, self.eval));

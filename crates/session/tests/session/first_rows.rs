@@ -15,7 +15,7 @@ const QUERIES: usize = 140;
 /// `computed` has an unread virtual column.
 const TABLES: [&str; 4] = ["plain", "computed", "shown", "(SELECT * FROM plain)"];
 const RANGES: [&str; 6] = ["k = ?", "? = k", "k <=> ?", "k IS NULL", "NOT k", "e = 'b'"];
-const SHAPES: [&str; 15] = [
+const SHAPES: [&str; 17] = [
     "SELECT MAX(n) FROM TABLE t WHERE RANGE",
     "SELECT MIN(n), MAX(n) FROM TABLE t WHERE RANGE",
     "SELECT MIN(id), MAX(id) FROM TABLE t",
@@ -30,6 +30,8 @@ const SHAPES: [&str; 15] = [
     "SELECT id FROM owner WHERE id = ? AND k NOT IN (SELECT k FROM TABLE t)",
     "SELECT id FROM owner WHERE k NOT IN (SELECT id FROM TABLE t WHERE id > ? * 1000) ORDER BY id",
     "SELECT id FROM owner o WHERE id = ? AND EXISTS (SELECT * FROM TABLE t WHERE e = 'b' AND t.n = o.k + 4)",
+    "SELECT o.id, t.id FROM owner o JOIN TABLE t ON e = 'b' AND t.n = o.k + 4 WHERE o.id <> ? ORDER BY 1",
+    "SELECT (SELECT id FROM TABLE t WHERE e = 'c' AND n > o.k ORDER BY n LIMIT 1) FROM owner o ORDER BY id",
     "SELECT o.name FROM owner o LEFT JOIN TABLE t ON t.id = o.k + 9 ORDER BY o.id",
 ];
 

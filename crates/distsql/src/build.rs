@@ -7,7 +7,7 @@ use tidewater_catalog::{HandleKind, IndexInfo, TableInfo};
 use tidewater_codec::{Key, PhysicalTableId};
 use tidewater_executor::{BoxedOperator, ExecError};
 use tidewater_plan::{KeyRange, PhysicalPlan, PointAccess, TableSource, key_offsets};
-use tidewater_types::{Datum, FieldType};
+use tidewater_types::{Datum, Decimal, FieldType, TypeCode};
 
 use crate::by_key::KeyReader;
 use crate::context::ReadContext;
@@ -77,7 +77,11 @@ pub(crate) fn lookup_ranges(
     // A table without a key of its own has numbers for one.
     let last =
         offsets.last().map_or_else(FieldType::int, |offset| table.info.columns[*offset].field_type.clone());
-    let values: Vec<KeyRange> = keys.iter().filter_map(|key| range_of(key, &last)).collect();
+    let can_exist = |key: &&Vec<Datum>| {
+        key.iter().zip(offsets).all(|(value, offset)| fits(value, &table.info.columns[*offset].field_type))
+    };
+    let values: Vec<KeyRange> =
+        keys.iter().filter(can_exist).filter_map(|key| range_of(key, &last)).collect();
     if table.partitions.is_none() || !table.is_assigned_by(offsets) || !values.iter().all(KeyRange::is_point)
     {
         return Ok(sorted(encode_ranges(ctx, table, index, &stored_in(table, ctx)?, &values)?));
@@ -95,6 +99,16 @@ pub(crate) fn lookup_ranges(
         ranges.append(&mut encode_ranges(ctx, table, index, &[partition], &values)?);
     }
     Ok(sorted(ranges))
+}
+
+/// A decimal with more digits than its column has no key, and equals no row.
+fn fits(value: &Datum, column: &FieldType) -> bool {
+    match (value, u8::try_from(column.length), u8::try_from(column.decimals)) {
+        (Datum::Decimal(value), Ok(precision @ 1..), Ok(scale)) if column.code == TypeCode::NewDecimal => {
+            value.abs() <= Decimal::max_value(precision, scale)
+        }
+        _ => true,
+    }
 }
 
 /// What a key stands for. Its last value may be a double for an integer column, and from 2^53 on several integers equal

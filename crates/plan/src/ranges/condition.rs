@@ -2,7 +2,7 @@
 
 use tidewater_expr::{EvalContext, Expr, FunctionCall};
 use tidewater_types::internal::{floor_of_prefixes, local_part};
-use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, TypeCode, TypeFlags};
+use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, Time, TypeCode, TypeFlags};
 
 use super::RangeColumn;
 use super::interval::{Bound, Interval, Set, intersect_all, union};
@@ -397,6 +397,12 @@ fn place(value: &Datum, to: &FieldType) -> Option<Place> {
             }
         }
         (EvalType::String, Datum::Bytes(_)) => Some(Place::Exact(value.clone())),
+        // Such a date has no instant, so no time zone can move it among the stored values.
+        (EvalType::DateTime, Datum::Time(time))
+            if to.code == TypeCode::Timestamp && !time.is_zero() && !time.is_calendar_date() =>
+        {
+            Some(Place::Above(Datum::Time(end_of_previous_day(*time).truncate(to.fsp()))))
+        }
         (EvalType::DateTime, Datum::Time(time)) => {
             let time = &if to.code == TypeCode::Timestamp { *time } else { local_part(*time) };
             let cut = match to.code {
@@ -408,6 +414,17 @@ fn place(value: &Datum, to: &FieldType) -> Option<Place> {
         (EvalType::Duration, Datum::Duration(_)) => Some(Place::Exact(value.clone())),
         _ => None,
     }
+}
+
+/// The last moment of the calendar before a date such as 2020-00-05 or 2020-02-31, or else the zero date.
+fn end_of_previous_day(date: Time) -> Time {
+    let (year, month) = match (date.month(), date.day()) {
+        (0, _) | (1, 0) => (date.year().checked_sub(1), 12),
+        (month, 0) => (Some(date.year()), month - 1),
+        (month, _) => (Some(date.year()), month),
+    };
+    let mut ends = (28..=31).rev().filter_map(|day| Time::from_parts(year?, month, day, 23, 59, 59, 999_999));
+    ends.find(|end| end.is_calendar_date()).unwrap_or(Time::ZERO)
 }
 
 fn whole_number(value: &Datum) -> i128 {

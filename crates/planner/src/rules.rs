@@ -100,7 +100,7 @@ pub(crate) enum Benefit {
     Cost,
     /// It may be cheaper where a limit takes the first rows of an order.
     EarlyEnd,
-    /// It costs no more and locks less, so no estimate has to confirm it.
+    /// It locks fewer rows, and is taken whatever it costs.
     FewerLocks,
 }
 

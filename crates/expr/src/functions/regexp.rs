@@ -1,6 +1,7 @@
 //! REGEXP and its relatives.
 
 mod dialect;
+mod kept;
 mod pattern;
 
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use arrow::array::BooleanArray;
 use tidewater_types::{Datum, ErrorCode, EvalType, FieldType};
 
+use self::kept::{KeptPatterns, Request};
 pub(super) use self::pattern::Engine;
 use self::pattern::{Groups, Pattern, decode, encode};
 use super::string::{bytes, count_chars, int, limited};
@@ -71,20 +73,17 @@ fn out_of_bounds() -> ExprError {
     ExprError::refused(ErrorCode::RegexpIndexOutOfBounds, &[])
 }
 
-/// The pattern of one row. It is compiled once where it is the same for all.
+/// The pattern of one row.
 fn pattern_of(
     call: &CallContext<'_>,
     pattern: &[u8],
     match_type: &[u8],
     arguments: &[usize],
 ) -> Result<Arc<Pattern>, ExprError> {
-    let compile = || Pattern::compile(pattern, match_type, call.call.collation);
+    let request = Request { source: pattern, match_type, collation: call.call.collation };
+    let kept = call.call.prepared.get_or_make(|| Ok(KeptPatterns::default()))?;
     let mut arguments = arguments.iter().filter_map(|index| call.call.args.get(*index));
-    if arguments.all(Expr::is_literal_only) {
-        call.call.prepared.get_or_make(compile)
-    } else {
-        compile().map(Arc::new)
-    }
+    if arguments.all(Expr::is_literal_only) { kept.literal(request) } else { kept.varying(request) }
 }
 
 // ---- kernels

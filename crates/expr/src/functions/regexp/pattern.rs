@@ -18,6 +18,10 @@ const BACKTRACKS_MAX: usize = 1_000_000;
 /// The limit for a long text whose line terminators need look-around.
 const BACKTRACKS_PER_BYTE: usize = 32;
 
+/// A pattern within these sizes of its text and its automaton is small.
+const SMALL_SOURCE_BYTES: usize = 4 << 10;
+const SMALL_AUTOMATON_BYTES: usize = 256 << 10;
+
 /// The positions of a match and of its groups.
 pub(super) type Groups = Vec<Option<std::ops::Range<usize>>>;
 
@@ -29,6 +33,7 @@ pub(super) struct Pattern {
     collation: Collation,
     has_end_anchor: bool,
     has_line_anchor: bool,
+    is_small: bool,
     /// One engine for each kind of [`Texts`]. The rare kinds are compiled on first use.
     plain: Engine,
     ending_in_crlf: OnceLock<Engine>,
@@ -62,17 +67,24 @@ impl Pattern {
         }
         let source = decode(pattern, collation).into_owned();
         let plain = translated(&source, modes, Texts::Plain)?;
+        let small = Engine::small(&plain, case);
         Ok(Self {
+            is_small: small.is_some() && source.len() <= SMALL_SOURCE_BYTES,
             source,
             modes,
             case,
             collation,
             has_end_anchor: plain.has_end_anchor,
             has_line_anchor: plain.has_line_anchor,
-            plain: Engine::compile(&plain, case, BACKTRACKS_MAX)?,
+            plain: small.map_or_else(|| Engine::compile(&plain, case, BACKTRACKS_MAX), Ok)?,
             ending_in_crlf: OnceLock::new(),
             other: OnceLock::new(),
         })
+    }
+
+    /// Whether many such patterns may be kept.
+    pub(super) fn is_small(&self) -> bool {
+        self.is_small
     }
 
     pub(super) fn is_match(&self, text: &[u8]) -> Result<bool, ExprError> {
@@ -150,6 +162,13 @@ impl Engine {
             Case::Sensitive,
             BACKTRACKS_MAX,
         )
+    }
+
+    /// Returns `None` if the pattern is large, invalid or needs backtracking.
+    fn small(pattern: &Translation, case: Case) -> Option<Self> {
+        let mut builder = regex::RegexBuilder::new(&pattern.source);
+        builder.case_insensitive(case == Case::Insensitive).size_limit(SMALL_AUTOMATON_BYTES);
+        (!pattern.has_possessive).then(|| builder.build().ok().map(Self::Linear))?
     }
 
     fn compile(pattern: &Translation, case: Case, backtracks_max: usize) -> Result<Self, ExprError> {

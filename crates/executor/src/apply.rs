@@ -8,7 +8,6 @@ mod ahead;
 mod cache;
 mod streaming;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use arrow::array::UInt32Array;
@@ -69,7 +68,6 @@ pub struct NestedLoopApply {
     cache: RunCache,
     ahead: Option<Box<RunsAhead>>,
     input: Option<Box<Input>>,
-    output: VecDeque<Chunk>,
 }
 
 /// A chunk of outer rows, and the progress within it.
@@ -114,7 +112,6 @@ impl NestedLoopApply {
             cache: RunCache::new(ctx.memory.child("Apply")),
             ahead: None,
             input: None,
-            output: VecDeque::new(),
         })
     }
 
@@ -145,56 +142,61 @@ impl NestedLoopApply {
         }
     }
 
-    /// Adds about one chunk to the output.
-    async fn advance(&mut self, input: &mut Input) -> Result<(), ExecError> {
-        let (mut joined, mut rows, mut bytes) = (Vec::new(), 0, 0);
-        while input.row < input.rows.num_rows()
-            && rows < self.ctx.max_chunk_rows.max(1)
-            && bytes < CHUNK_BYTES_MIN
-        {
+    /// Returns about one chunk of output. The outer columns are copied once for all of it, because doing so for each
+    /// run would cost more than a short run itself.
+    async fn advance(&mut self, input: &mut Input) -> Result<Option<Chunk>, ExecError> {
+        let (mut outer_rows, mut inner, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let rows_max = self.ctx.max_chunk_rows.max(1);
+        while input.row < input.rows.num_rows() && outer_rows.len() < rows_max && bytes < CHUNK_BYTES_MIN {
             self.ctx.kill.check()?;
             if input.inner.is_none() {
                 input.inner = Some((self.run_inner(input).await?, 0, 0));
             }
-            if let Some(chunk) = self.step(input)?.filter(|chunk| !chunk.is_empty()) {
-                (rows, bytes) = (rows + chunk.num_rows(), bytes + chunk.memory_size());
-                joined.push(chunk);
+            let row = input.row as u32;
+            if let Some(matches) =
+                self.step(input, rows_max - outer_rows.len())?.filter(|own| !own.is_empty())
+            {
+                bytes += matches.memory_size() + matches.num_rows() * input.row_bytes_max;
+                outer_rows.resize(outer_rows.len() + matches.num_rows(), row);
+                inner.push(matches);
             }
         }
         if self.spec.kind.is_semi() {
-            self.output.extend(semi_output(self.spec.kind, &input.rows, &input.matched, &input.unknown));
-        } else {
-            self.output.extend(gather_small(joined, self.ctx.max_chunk_rows));
+            return Ok(semi_output(self.spec.kind, &input.rows, &input.matched, &input.unknown));
         }
-        Ok(())
+        let joined = || side_by_side(input.rows.take(&UInt32Array::from(outer_rows)), Chunk::concat(&inner));
+        Ok((!inner.is_empty()).then(joined))
     }
 
-    /// Joins the current outer row with its next inner rows, or finishes it. Semi joins return nothing here.
-    fn step(&self, input: &mut Input) -> Result<Option<Chunk>, ExecError> {
+    /// Returns up to `rows_max` further inner rows that match the current outer row, or finishes that. Semi joins
+    /// return nothing here.
+    fn step(&self, input: &mut Input, rows_max: usize) -> Result<Option<Chunk>, ExecError> {
         let (row, is_semi) = (input.row, self.spec.kind.is_semi());
         let (chunks, at, start) = input.inner.as_mut().expect("the inner plan has run");
         let Some(inner) = chunks.get(*at).filter(|_| !(is_semi && input.matched[row])) else {
             (input.inner, input.row) = (None, row + 1);
             // What was unknown is known once a match turned up.
             input.unknown[row] &= !input.matched[row];
-            let padded = || side_by_side(input.rows.slice(row, 1), nulls(&self.spec.inner_schema, 1));
-            return Ok((self.spec.kind == JoinKind::LeftOuter && !input.matched[row]).then(padded));
+            let padding = || nulls(&self.spec.inner_schema, 1);
+            return Ok((self.spec.kind == JoinKind::LeftOuter && !input.matched[row]).then(padding));
         };
-        let pairs = self.pair(&input.rows, row, input.row_bytes_max, inner, *start);
-        *start += pairs.num_rows();
+        let mut matches = self.piece(inner, *start, rows_max, input.row_bytes_max);
+        *start += matches.num_rows();
         if *start == inner.num_rows() {
             (*at, *start) = (*at + 1, 0);
         }
-        let pairs = pairs.filter(&filter_mask(&self.spec.conditions, &self.ctx.eval, &pairs)?);
-        let matching = pairs.filter(&filter_mask(&self.null_aware, &self.ctx.eval, &pairs)?);
-        input.matched[row] |= !matching.is_empty();
-        if !is_semi {
-            return Ok(Some(matching));
+        if !self.spec.conditions.is_empty() || !self.null_aware.is_empty() {
+            let pairs = pair(&input.rows, row, matches);
+            let pairs = pairs.filter(&filter_mask(&self.spec.conditions, &self.ctx.eval, &pairs)?);
+            let inner_columns = Vec::from_iter(input.rows.num_columns()..pairs.num_columns());
+            matches =
+                pairs.project(&inner_columns).filter(&filter_mask(&self.null_aware, &self.ctx.eval, &pairs)?);
+            if is_semi && matches.is_empty() && !input.unknown[row] && !pairs.is_empty() {
+                input.unknown[row] = any_row_not_false(&self.null_aware, &self.ctx.eval, &pairs)?;
+            }
         }
-        if !input.matched[row] && !self.null_aware.is_empty() && !input.unknown[row] && !pairs.is_empty() {
-            input.unknown[row] = any_row_not_false(&self.null_aware, &self.ctx.eval, &pairs)?;
-        }
-        Ok(None)
+        input.matched[row] |= !matches.is_empty();
+        Ok((!is_semi).then_some(matches))
     }
 
     /// The inner plan's rows for the current outer row.
@@ -292,13 +294,17 @@ impl NestedLoopApply {
         slots.into()
     }
 
-    /// Pairs an outer row of at most `row_bytes` with as many inner rows, beginning at `start`, as fit into a chunk.
-    fn pair(&self, outer: &Chunk, row: usize, row_bytes: usize, inner: &Chunk, start: usize) -> Chunk {
-        let left = inner.num_rows() - start;
+    /// As many inner rows from `start` on as fit into a chunk, if each gets an outer row of at most `row_bytes`.
+    fn piece(&self, inner: &Chunk, start: usize, rows_max: usize, row_bytes: usize) -> Chunk {
+        let left = (inner.num_rows() - start).min(rows_max);
         let count = self.ctx.rows_per_chunk(left, row_bytes).min(left);
-        let inner = if count == inner.num_rows() { inner.clone() } else { inner.slice(start, count) };
-        side_by_side(outer.take(&UInt32Array::from(vec![row as u32; count])), inner)
+        if count == inner.num_rows() { inner.clone() } else { inner.slice(start, count) }
     }
+}
+
+/// Puts one outer row beside each inner row.
+fn pair(outer: &Chunk, row: usize, inner: Chunk) -> Chunk {
+    side_by_side(outer.take(&UInt32Array::from(vec![row as u32; inner.num_rows()])), inner)
 }
 
 fn side_by_side(left: Chunk, right: Chunk) -> Chunk {
@@ -306,26 +312,6 @@ fn side_by_side(left: Chunk, right: Chunk) -> Chunk {
     let mut columns = left.into_columns();
     columns.extend(right.into_columns());
     Chunk::new(columns, rows)
-}
-
-/// Joins neighbouring small chunks, up to a full chunk's rows.
-fn gather_small(chunks: Vec<Chunk>, max_rows: usize) -> Vec<Chunk> {
-    let mut out = Vec::new();
-    let mut pending: Vec<Chunk> = Vec::new();
-    let mut rows = 0;
-    for chunk in chunks {
-        if rows + chunk.num_rows() > max_rows && !pending.is_empty() {
-            out.push(Chunk::concat(&pending));
-            pending.clear();
-            rows = 0;
-        }
-        rows += chunk.num_rows();
-        pending.push(chunk);
-    }
-    if !pending.is_empty() {
-        out.push(Chunk::concat(&pending));
-    }
-    out
 }
 
 #[async_trait]
@@ -344,13 +330,13 @@ impl Operator for NestedLoopApply {
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         loop {
-            if let Some(chunk) = self.output.pop_front() {
-                return Ok(Some(chunk));
-            }
             self.ctx.kill.check()?;
             if let Some(mut input) = self.input.take() {
-                self.advance(&mut input).await?;
+                let output = self.advance(&mut input).await?;
                 self.input = (input.row < input.rows.num_rows()).then_some(input);
+                if output.is_some() {
+                    return Ok(output);
+                }
                 continue;
             }
             let Some(rows) = self.outer.next().await? else { return Ok(None) };
@@ -362,7 +348,6 @@ impl Operator for NestedLoopApply {
         self.cache.clear();
         self.ahead.iter_mut().for_each(|ahead| ahead.clear());
         self.input = None;
-        self.output.clear();
         self.outer.close().await;
     }
 }

@@ -5,7 +5,7 @@ use tidewater_chunk::Chunk;
 use tidewater_expr::filter_mask;
 use tidewater_types::FieldType;
 
-use super::NestedLoopApply;
+use super::{NestedLoopApply, pair};
 use crate::error::ExecError;
 use crate::join_spec::JoinKind;
 use crate::operator::{BoxedOperator, Operator};
@@ -55,7 +55,7 @@ impl Operator for StreamingApply {
                     (*inner, *rows) = (None, rows.slice(1, rows.num_rows() - 1));
                     continue;
                 };
-                let pairs = apply.pair(rows, 0, rows.slice(0, 1).memory_size(), &chunk, 0);
+                let pairs = pair(rows, 0, apply.piece(&chunk, 0, usize::MAX, rows.slice(0, 1).memory_size()));
                 let left = chunk.num_rows() - pairs.num_rows();
                 *unpaired = (left > 0).then(|| chunk.slice(pairs.num_rows(), left));
                 let pairs = pairs.filter(&filter_mask(&apply.spec.conditions, &apply.ctx.eval, &pairs)?);

@@ -35,10 +35,11 @@ mod spatial;
 mod stores;
 mod vector_search;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use tidewater_codec::TableId;
 use tidewater_expr::{AggregateCall, AggregateFunction, ColumnRef, EvalContext, Expr, pushdown};
 use tidewater_plan::{self as physical, *};
 use tidewater_types::{Datum, deeper};
@@ -83,7 +84,11 @@ pub(crate) struct Optimizer<'a> {
     /// What was said of hints: a node may be searched several times.
     warned: BTreeSet<String>,
     /// A table could be read by a better path if the values of parameters were known.
-    pub(crate) wants_values: Cell<bool>,
+    wants_values: Cell<bool>,
+    /// The tables with a range of parameters that other values could make short enough for the row store.
+    long_ranges: RefCell<BTreeSet<TableId>>,
+    /// Of the plan that was chosen last.
+    pub(crate) chosen_cost: f64,
     /// While the inner side of an index join is searched.
     looked_up: Vec<nested_lookup::LookedUp>,
     /// Of such inner sides.
@@ -152,6 +157,8 @@ impl<'a> Optimizer<'a> {
             has_limit: false,
             warned: BTreeSet::new(),
             wants_values: Cell::new(false),
+            long_ranges: RefCell::default(),
+            chosen_cost: 0.0,
             looked_up: Vec::new(),
             searches_left: nested_lookup::SEARCHES_MAX,
             choices: None,
@@ -202,7 +209,14 @@ impl<'a> Optimizer<'a> {
 
     /// The plan for `logical`, with the columns of its schema.
     pub(crate) fn optimize(&mut self, logical: &Logical) -> Result<Arc<PhysicalPlan>, PlanError> {
-        Ok(Arc::new(self.best(logical, &Required::none())?.close()))
+        let task = self.best(logical, &Required::none())?;
+        self.chosen_cost = task.cost_at_root();
+        Ok(Arc::new(task.close()))
+    }
+
+    /// Whether the chosen plan may be poor for other values of its parameters.
+    pub(crate) fn depends_on_values(&self, chosen: &PhysicalPlan) -> bool {
+        self.wants_values.get() || replica::is_read_by(chosen, &self.long_ranges.borrow())
     }
 
     /// The plan with this number, from 1, whatever it costs. Each choice of an access path or a join method takes one
@@ -376,7 +390,10 @@ impl<'a> Optimizer<'a> {
             }
             _ => before,
         };
-        let mut cost = task.cost + cost::filter(priced, conditions.len());
+        let long_parts =
+            conditions.iter().map(|own| own.operands("or").len() / cost::ALTERNATIVES_PER_CONDITION);
+        let mut cost =
+            task.cost + cost::filter(priced, conditions.len()) + cost::filter(before, long_parts.sum());
         task.note_cost();
         let (mut pushed, mut kept) = (Vec::new(), Vec::new());
         for condition in conditions {

@@ -240,9 +240,12 @@ pub(crate) fn search(
         Some(number) => optimizer.nth_plan(&plan, number)?,
         None => optimizer.optimize(&plan)?,
     };
+    binder.cacheable &= !optimizer.depends_on_values(&root);
+    if let Some(template) = &mut binder.template {
+        template.cost += optimizer.chosen_cost;
+    }
     binder.trace = optimizer.rules.and_then(|rules| rules.trace);
     binder.set_next_column_id(optimizer.next_id);
-    binder.cacheable &= !optimizer.wants_values.get();
     Ok(root)
 }
 

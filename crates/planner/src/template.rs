@@ -66,6 +66,8 @@ pub struct ValueDependence {
     computed: Computed,
     filters: Vec<ColumnFilter>,
     constant_bytes: usize,
+    /// Of the plan and its separately planned subqueries, for the first values.
+    pub(crate) cost: f64,
 }
 
 /// The values for which a parameter behaves like a literal.
@@ -194,6 +196,12 @@ impl ValueDependence {
             && self.limits.is_empty()
             && self.computed.is_empty()
             && self.reads.are_plan_settings()
+    }
+
+    /// Returns the estimated cost of the plan, in scanned rows. Unlike estimates of rows, it reflects an early end.
+    #[doc(hidden)]
+    pub fn cost(&self) -> f64 {
+        self.cost
     }
 
     /// Whether the plan contains another date than that of this execution.

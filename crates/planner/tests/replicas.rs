@@ -102,6 +102,16 @@ fn a_cached_plan_reads_columns_unless_its_parameters_select_keys() {
     check(&fixture, short, "the row store is cheaper");
     assert!(fixture.plan("test", short).unwrap().cacheable);
     assert!(!fixture.plan("test", "SELECT c FROM sbtest1 WHERE id > ?").unwrap().cacheable);
+    assert!(
+        fixture.plan("test", "SELECT c FROM sbtest1 WHERE id > ? ORDER BY id LIMIT 9").unwrap().cacheable
+    );
+}
+
+#[test]
+fn a_long_or_is_not_evaluated_on_all_rows_if_an_index_has_its_ranges() {
+    let ranges = Vec::from_iter((0..500).map(|at| format!("k BETWEEN {0} AND {0} + 3", at * 50)));
+    let sql = format!("SELECT COUNT(*) FROM test.sbtest1 WHERE {}", ranges.join(" OR "));
+    check(&with_replicas(1), &sql, "index:k_1");
 }
 
 #[test]

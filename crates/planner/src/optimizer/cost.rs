@@ -75,6 +75,9 @@ pub(crate) fn table_lock(rows: f64, is_estimate_guessed: bool) -> f64 {
     BLOCKING + if is_estimate_guessed { rows * 16.0 } else { range_lock(rows) }
 }
 
+/// Each such number of alternatives of an OR costs as much as a further condition, on rows and columns alike.
+pub(crate) const ALTERNATIVES_PER_CONDITION: usize = 16;
+
 /// Checking conditions.
 pub(crate) fn filter(rows: f64, conditions: usize) -> f64 {
     rows * 0.1 * conditions as f64

@@ -1,7 +1,11 @@
 //! Scans of a columnar replica, and the choice between them and the best read of the row store.
 
+use std::collections::BTreeSet;
+
+use tidewater_codec::TableId;
 use tidewater_expr::Expr;
 use tidewater_plan::{PhysicalPlan, Ranges, ScanMethod, SortItem};
+use tidewater_types::deeper;
 
 use super::access::{Direction, scan_direction, schema_width, table_reader};
 use super::reader::{ReaderKind, Task};
@@ -17,6 +21,17 @@ use crate::{PlanError, ReadKeys, Reader};
 const SHORT_ROWS_MAX: f64 = 1000.0;
 /// The same limit as a share of the table, where the estimate is a guess. It admits equalities and closed ranges.
 const SHORT_SHARE_MAX: f64 = 0.05;
+
+/// Whether a plan reads the replica of one of these tables.
+pub(super) fn is_read_by(plan: &PhysicalPlan, tables: &BTreeSet<TableId>) -> bool {
+    let reads_replica = |reader: Reader<'_>| {
+        tables.contains(&reader.table.info.id)
+            && !matches!(reader.method, ScanMethod::Rows | ScanMethod::RowsBecause(_))
+    };
+    !tables.is_empty()
+        && (Reader::of(plan).is_some_and(reads_replica)
+            || plan.children().into_iter().any(|child| deeper(|| is_read_by(child, tables))))
+}
 
 impl Optimizer<'_> {
     /// The cheapest read of a table from any engine.
@@ -137,7 +152,9 @@ impl Optimizer<'_> {
                     * source.stats.row_count
                     <= rows_max;
                 // Other values may select a few rows, for which a cached column scan would be slow.
-                self.wants_values.set(self.wants_values.get() || !is_short);
+                if !is_short {
+                    self.long_ranges.borrow_mut().insert(source.table.info.id);
+                }
                 is_short
             }
             ReadKeys::Ranges(_) => reader.scan.rows <= rows_max,

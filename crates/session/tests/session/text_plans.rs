@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidewater_session::Session;
 
 use crate::harness::{Answer, Regions, account, code, open, root, run};
+use crate::load_data::load;
 use crate::nodes::{Cluster, calm, simulate};
 
 const NUMBERS: &[&str] = &[
@@ -174,6 +175,39 @@ async fn a_frequent_value_gets_its_own_plan() {
         for sql in [format!("SELECT v FROM t WHERE k = {k}"), format!("SET @k = {k}; EXECUTE s USING @k")] {
             run(session, &sql).await.unwrap();
             assert!(value(watcher, &explain).await.contains(operator), "{sql}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn short_reads_of_a_large_table_are_cached() {
+    let database = open(Regions::One).await;
+    let session = &mut root(&database);
+    let setup = "SET tidb_enable_non_prepared_plan_cache = ON;
+        CREATE TABLE t (id INT PRIMARY KEY, k INT, v INT, KEY (k));
+        INSERT INTO t VALUES (1, 9, 1), (2, 8, 2), (3, 7, 1), (4, 6, 2)";
+    run(session, setup).await.unwrap();
+    // The values from "1" to "1000000".
+    let column = r#"{"histogram": {"ndv": 1000000,
+        "buckets": [{"count": 1000000, "lower_bound": "MQ==", "upper_bound": "MTAwMDAwMA=="}]}}"#;
+    let dump = format!(
+        r#"{{"database_name": "test", "table_name": "t", "count": 1000000, "indices": {{}},
+            "columns": {{"id": {column}, "k": {column}}}}}"#
+    );
+    for replica in ["DO 0", "ALTER TABLE t SET TIFLASH REPLICA 1; ALTER TABLE t COMPACT"] {
+        run(session, replica).await.unwrap();
+        load(session, "LOAD STATS 'f'", &dump).await.unwrap();
+        for (template, expected, is_kept) in [
+            ("SELECT id FROM t ORDER BY k LIMIT $", "4 3", true),
+            ("SELECT id FROM t WHERE id > $ ORDER BY id LIMIT 1", "3", true),
+            ("SELECT MIN(k), MAX(id) FROM t WHERE 2 > 1 LIMIT $", "6 4", true),
+            ("SELECT a.id FROM t a JOIN t b ON b.id = a.v WHERE a.id > $ ORDER BY a.id LIMIT 5", "3 4", true),
+            ("SELECT SUM(v) FROM t WHERE id > $", "3", false),
+        ] {
+            let sql = template.replace('$', "2");
+            assert_eq!(value(session, &sql).await, expected, "{sql}");
+            assert_eq!(is_cached(session, &sql).await, is_kept, "{sql} after {replica}");
+            assert_eq!(value(session, &sql).await, expected, "{sql}");
         }
     }
 }

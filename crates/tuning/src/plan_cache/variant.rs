@@ -20,7 +20,7 @@ use tidewater_types::deeper;
 use super::StatementKey;
 use crate::{ChosenPlan, NodePlans, PlanInput};
 
-/// Beyond this estimate, planning is negligible beside execution.
+/// Beyond this estimate, planning is negligible beside execution, unless a limit or a loose scan avoids the rows.
 const ROWS_MAX: f64 = 100_000.0;
 /// Estimates of the memory for an operator, for each of its columns, and for the expressions of a statement.
 const OPERATOR_BYTES: usize = 2 << 10;
@@ -71,7 +71,9 @@ impl<A: Clone> Variant<A> {
             _ if !plan.cacheable => Some("the plan depends on the values, or planning it warns"),
             StatementKey::Unbound(_) => None,
             StatementKey::Prepared(_) | StatementKey::Program(..) if scanned.is_empty() => None,
-            _ if plan.traits.rows_max > ROWS_MAX => Some("these values match many rows"),
+            _ if plan.traits.rows_max.min(dependence.cost()) > ROWS_MAX => {
+                Some("these values match many rows")
+            }
             _ if matches_literal_plan(&plan, input, id, statement, schema) => None,
             _ => Some("these values have a different plan as literals"),
         };

@@ -118,6 +118,8 @@ pub(crate) struct Binder<'a> {
     unused_orders: Vec<*const ast::OrderItem>,
     /// The blocks being bound that are subqueries of predicates, unless HAVING or LIMIT depends on their groups.
     tested_blocks: Vec<(*const ast::Select, tested::Test)>,
+    /// The subqueries of `IN` in the conditions being bound whose rows are rejected alike for NULL and for false.
+    two_valued_queries: Vec<*const ast::Query>,
     /// What the statement touches.
     pub(crate) tables: Vec<AccessedTable>,
     pub(crate) columns: std::collections::BTreeSet<(AccessedTable, Arc<str>)>,
@@ -222,6 +224,7 @@ impl<'a> Binder<'a> {
             consumed_blocks: Vec::new(),
             unused_orders: Vec::new(),
             tested_blocks: Vec::new(),
+            two_valued_queries: Vec::new(),
             tables: Vec::new(),
             columns: Default::default(),
             has_search_index: false,

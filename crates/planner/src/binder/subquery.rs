@@ -52,7 +52,11 @@ impl Binder<'_> {
                     continue;
                 }
             }
-            let mut bound = self.bind_expr(env, conjunct)?;
+            let outer_queries = self.two_valued_queries.len();
+            self.two_valued_queries.extend(two_valued_queries(conjunct));
+            let bound = self.bind_expr(env, conjunct);
+            self.two_valued_queries.truncate(outer_queries);
+            let mut bound = bound?;
             if env.clause == "where clause" {
                 self.find_zero_dates(&env.scope, &mut bound)?;
             }
@@ -85,7 +89,7 @@ impl Binder<'_> {
                 match self.row_list(left, list)? {
                     RowList::Table(left, rows) => {
                         let kind = if *negated { JoinKind::AntiSemi } else { JoinKind::Semi };
-                        self.semi_in_rows(env, left, *rows, kind).map(drop)
+                        self.semi_in_rows(env, left, *rows, kind, !*negated).map(drop)
                     }
                     RowList::Condition(is_in) => {
                         let condition = self.negate_if(is_in, *negated)?;
@@ -136,9 +140,12 @@ impl Binder<'_> {
         query: &ast::Query,
         kind: JoinKind,
     ) -> Result<Option<ColumnRef>, PlanError> {
-        let left = self.bind_row(env, expr)?.into_iter().map(|value| self.once_per_row(env, value)).collect();
-        let inner = self.bind_tested(env, query, Test::Values)?;
-        self.semi_in_rows(env, left, inner, kind)
+        let left =
+            Vec::from_iter(self.bind_row(env, expr)?.into_iter().map(|value| self.once_per_row(env, value)));
+        let inner = self.bind_searched(env, &left, query)?;
+        let is_two_valued =
+            kind == JoinKind::Semi || self.two_valued_queries.contains(&std::ptr::from_ref(query));
+        self.semi_in_rows(env, left, inner, kind, is_two_valued)
     }
 
     /// Computes a value such as RAND() in advance, because it is compared with several values of a subquery.
@@ -149,12 +156,14 @@ impl Binder<'_> {
         Expr::Column(self.compute_once(&mut env.plan, value))
     }
 
+    /// With `is_two_valued`, the result is false where it would be NULL, which an index can then answer.
     fn semi_in_rows(
         &mut self,
         env: &mut Env<'_>,
         left: Vec<Expr>,
         inner: Bound,
         kind: JoinKind,
+        is_two_valued: bool,
     ) -> Result<Option<ColumnRef>, PlanError> {
         if inner.columns.len() != left.len() {
             return Err(PlanError::OperandColumns(left.len()));
@@ -166,8 +175,7 @@ impl Binder<'_> {
             let equal = self.compare_implied("eq", vec![left, right])?;
             let (l, r) = operands(&equal)?;
             let never_null = l.field_type().is_not_null() && r.field_type().is_not_null();
-            // For a semi join "unknown" is as good as "no".
-            if kind == JoinKind::Semi || never_null {
+            if is_two_valued || never_null {
                 conditions.push(equal);
             } else {
                 null_aware.push((l, r));
@@ -364,6 +372,26 @@ pub(super) fn split_ast_and<'e>(expr: &'e ast::Expr, out: &mut Vec<&'e ast::Expr
         }
         other => out.push(other),
     }
+}
+
+/// The subqueries of `IN` that only `AND` and `OR` separate from the top of a condition.
+fn two_valued_queries(condition: &ast::Expr) -> Vec<*const ast::Query> {
+    use ast::BinaryOp::{And, Eq, Or};
+    let (mut pending, mut found) = (vec![condition], Vec::new());
+    while let Some(expr) = pending.pop() {
+        match expr {
+            ast::Expr::Binary { left, op: And | Or, right } => pending.extend([&**left, &**right]),
+            ast::Expr::Chain(chain) if chain.rest.iter().all(|(op, _)| matches!(op, And | Or)) => {
+                pending.extend(chain.rest.iter().map(|(_, operand)| operand).chain([&chain.first]));
+            }
+            ast::Expr::InSubquery { query, negated: false, .. }
+            | ast::Expr::Quantified { op: Eq, quantifier: ast::Quantifier::Any, query, .. } => {
+                found.push(std::ptr::from_ref(&**query));
+            }
+            _ => {}
+        }
+    }
+    found
 }
 
 /// `= ANY` is IN, `<> ALL` is NOT IN.

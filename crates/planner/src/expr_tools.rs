@@ -333,3 +333,16 @@ pub(crate) fn truth(expr: &Expr) -> Option<bool> {
         _ => None,
     }
 }
+
+/// Whether the conditions give a column both a lower and an upper bound of some kind.
+pub(crate) fn is_between(column: u64, conditions: &[Expr], is_bound: impl Fn(&Expr) -> bool) -> bool {
+    let is_column = |expr: &Expr| matches!(expr, Expr::Column(own) if own.unique_id == column);
+    let sides = || {
+        conditions.iter().filter_map(|condition| match as_call(condition)? {
+            ("lt" | "le", [low, high]) | ("gt" | "ge", [high, low]) => Some((low, high)),
+            _ => None,
+        })
+    };
+    sides().any(|(low, high)| is_column(high) && is_bound(low))
+        && sides().any(|(low, high)| is_column(low) && is_bound(high))
+}

@@ -47,8 +47,8 @@ pub(crate) struct DataSource {
     pub is_write_target: bool,
     /// It is the inner side of an apply that has one outer row at most.
     pub has_one_outer_row: bool,
-    /// It is the inner side of an apply that stands for an index join, and must be read by the joined key. Any other
-    /// path looks cheap if a match is expected early, but is read to its end for each outer row without one.
+    /// It is the inner side of an apply that stands for an index join, and must be read by the joined key or range.
+    /// Any other path looks cheap if a match is expected early, but is read to its end for each outer row without one.
     pub is_looked_up: bool,
     /// Unless another order is required, rows come in that of the key by which they are read, as in InnoDB.
     pub keeps_key_order: bool,

@@ -40,8 +40,9 @@ impl Optimizer<'_> {
         let pruned = source.pruned(self.eval)?;
         let source = pruned.as_ref().unwrap_or(source);
         let mut paths = self.paths_for(source, required);
-        if source.is_looked_up && paths.iter().any(|path| path.has_outer_key(source)) {
-            paths.retain(|path| path.has_outer_key(source));
+        let looks_up = |path: &Path| path.has_outer_key(source) || path.has_outer_band();
+        if source.is_looked_up && paths.iter().any(looks_up) {
+            paths.retain(looks_up);
         }
         self.force_choice(&mut paths);
         let no_partition = matches!(

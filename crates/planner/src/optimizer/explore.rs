@@ -48,8 +48,8 @@ impl Optimizer<'_> {
             {
                 // Outer rows with the same key would each filter all its matches, which a join reads once.
                 let serves = |path: &Path| {
-                    path.has_outer_key(source)
-                        && (source.has_one_outer_row || path.uses_all_outer_values(source))
+                    let has_few_repeats = source.has_one_outer_row || path.uses_all_outer_values(source);
+                    if path.has_outer_key(source) { has_few_repeats } else { path.has_outer_band() }
                 };
                 finds &= source.storage.allows_rows && self.paths(source).iter().any(serves);
             }

@@ -10,7 +10,7 @@ use tidewater_types::FieldType;
 use super::access::BATCH_POINTS_MAX;
 use super::{Optimizer, Required};
 use crate::estimate::{as_stored, source_selectivity};
-use crate::expr_tools::{as_call, column_ids, has_parameter, is_deferred, is_unknown, same};
+use crate::expr_tools::{as_call, column_ids, has_parameter, is_between, is_deferred, is_unknown, same};
 use crate::logical::{DataSource, handle_scan_columns};
 use crate::ranges::{DynamicRanges, RangeColumn, Ranges, Shape, derive, shape};
 use crate::template::combined_comparisons;
@@ -63,6 +63,12 @@ impl Path {
         };
         let mut equalities = source.conditions.iter().filter_map(|condition| condition.as_call("eq"));
         equalities.any(|call| call.args.iter().any(is_fixed) && call.args.iter().any(Expr::is_correlated))
+    }
+
+    /// Whether the outer row bounds a column of the ranges from both sides.
+    pub(super) fn has_outer_band(&self) -> bool {
+        let Ranges::Dynamic(ranges) = &self.ranges else { return false };
+        ranges.columns.iter().any(|own| is_between(own.unique_id, &ranges.conditions, Expr::is_correlated))
     }
 
     /// Whether the ranges use every condition on the outer row.

@@ -8,7 +8,9 @@
 //! prefixes, `<=>`, values of another type, and ranges behind the joined columns.
 //!
 //! An index join reads all matches of a key. An apply can stop at the first, which answers `EXISTS`. If there is only
-//! one outer row, it can also stop at a limit, in the order of an index.
+//! one outer row, it can also stop at a limit, in the order of an index, whether or not the join has a key.
+
+use std::collections::BTreeSet;
 
 use tidewater_catalog::IndexColumn;
 use tidewater_expr::{ColumnRef, Expr};
@@ -18,8 +20,9 @@ use tidewater_types::TypeCode;
 use super::{Alternative, Benefit, RuleContext, outer_instants};
 use crate::equality::matches_one_value;
 use crate::estimate::Estimator;
-use crate::expr_tools::{as_call, covered_by};
-use crate::logical::{Join, Logical};
+use crate::expr_tools::{as_call, column_ids, covered_by, is_between};
+use crate::logical::{DataSource, Join, Logical};
+use crate::optimizer::LOCKED_LOOKUPS_MAX;
 use crate::ranges::integer_below_cast;
 
 /// Building a reader and waiting for its response costs about as much as comparing 10,000 pairs.
@@ -56,27 +59,37 @@ pub(super) fn offer<'p>(
     sides
         .filter_map(|(outer, inner)| {
             let restarts = (estimator.rows(outer) - 1.0).max(0.0);
-            let (counted, lookup) = if is_beyond_index_join(outer, inner, &join.conditions) {
-                (if inner.locks_ranges() { (restarts - RESTARTS_FOR_LOCKS).max(0.0) } else { restarts }, None)
-            } else if join.equalities().is_empty() {
-                (has_key_ranges(outer, inner, &join.conditions).then_some(restarts)?, None)
-            } else if !joins_indexed_column(inner, &join.conditions) {
-                return None;
-            } else if join.kind.is_semi() && !join.has_one_match(cx.eval) {
+            let for_locks = if inner.locks_ranges() { RESTARTS_FOR_LOCKS } else { 0.0 };
+            let beyond_locks = (restarts - for_locks).max(0.0);
+            let has_keys = !join.equalities().is_empty();
+            let has_index = has_keys && joins_indexed_column(inner, &join.conditions);
+            let has_band = !has_keys && has_band(outer, inner, &join.conditions);
+            let avoids_table_lock = has_band && locks_all_rows(inner) && restarts < LOCKED_LOOKUPS_MAX;
+            let (counted, benefit, is_looked_up) = if avoids_table_lock {
+                (0.0, Benefit::FewerLocks, true)
+            } else if is_beyond_index_join(outer, inner, &join.conditions) {
+                (beyond_locks, Benefit::Cost, false)
+            } else if !has_keys && has_key_ranges(outer, inner, &join.conditions) {
+                (restarts, Benefit::Cost, false)
+            } else if has_band {
+                (beyond_locks, Benefit::Cost, true)
+            } else if has_index && join.kind.is_semi() && !join.has_one_match(cx.eval) {
                 let (counted, benefit) = first_match(outer, inner, restarts);
-                (counted, Some(benefit))
-            } else if join.kind == JoinKind::Inner && outer.has_at_most_one_row() {
-                (0.0, Some(Benefit::EarlyEnd))
+                (counted, benefit, true)
+            } else if join.kind == JoinKind::Inner
+                && outer.has_at_most_one_row()
+                && matches!(inner, Logical::DataSource(source) if source.hints.joins.is_empty())
+            {
+                (0.0, Benefit::EarlyEnd, has_index)
             } else {
                 return None;
             };
             let mut inner = inner.clone();
             if let Logical::DataSource(source) = &mut inner {
-                source.is_looked_up = lookup.is_some();
+                source.is_looked_up = is_looked_up;
             }
             let (plan, inputs) =
                 (as_apply(join, &join.conditions, outer, &inner, cx), vec![(vec![0], outer)]);
-            let benefit = lookup.unwrap_or(Benefit::Cost);
             Some(Alternative { plan, inputs, overhead: counted * RESTART_COST, benefit })
         })
         .collect()
@@ -225,6 +238,28 @@ fn has_key_ranges(outer: &Logical, inner: &Logical, conditions: &[Expr]) -> bool
         _ => is_range(condition) || is_points(condition),
     };
     source.hints.joins.is_empty() && conditions.iter().any(is_restriction)
+}
+
+/// The columns of the handle and of all ordered indexes.
+fn key_columns(source: &DataSource) -> BTreeSet<u64> {
+    let parts = source.table.info.ordered_indices().flat_map(|index| &index.columns);
+    let indexed = parts.filter_map(|part| Some(source.column(&ScanColumn::Column(part.offset))?.unique_id));
+    indexed.chain(source.handle_columns().iter().map(|(_, own)| own.unique_id)).collect()
+}
+
+/// Whether each outer row bounds a column of a key from both sides.
+fn has_band(outer: &Logical, inner: &Logical, conditions: &[Expr]) -> bool {
+    let Logical::DataSource(source) = inner else { return false };
+    let outer_ids = outer.column_ids();
+    let is_bounded = |key| is_between(key, conditions, |bound| covered_by(bound, &outer_ids));
+    source.hints.joins.is_empty() && key_columns(source).into_iter().any(is_bounded)
+}
+
+/// Whether a join that reads the table once would lock all of it.
+fn locks_all_rows(inner: &Logical) -> bool {
+    let Logical::DataSource(source) = inner else { return false };
+    let keys = key_columns(source);
+    source.locks_ranges && source.conditions.iter().all(|own| column_ids(own).is_disjoint(&keys))
 }
 
 /// Whether an apply would read fewer rows of the inner table than an index join can.

@@ -8,7 +8,7 @@
 use tidewater_expr::Expr;
 use tidewater_plan::JoinKind;
 
-use super::{Alternative, RuleContext};
+use super::{Alternative, RuleContext, rejects_nulls};
 use crate::estimate::Estimator;
 use crate::expr_tools::call;
 use crate::logical::{Join, Logical};
@@ -46,10 +46,10 @@ fn as_anti_joins<'p>(join: &'p Join, cx: &RuleContext<'_>) -> Option<Alternative
     };
     let is_equal = call("eq", vec![value.clone(), key.clone()], cx.eval).ok()?;
     let mut excluding = vec![(join.right.clone(), vec![is_equal])];
-    if !key.field_type_ref().is_not_null() {
+    if may_be_null(key, &join.right) {
         excluding.push((first_row(Some(is_null(key)?)), Vec::new()));
     }
-    if !value.field_type_ref().is_not_null() {
+    if may_be_null(value, &join.left) {
         excluding.push((first_row(None), vec![is_null(value)?]));
     }
     let inputs = vec![(vec![0; excluding.len()], &join.left)];
@@ -61,4 +61,15 @@ fn as_anti_joins<'p>(join: &'p Join, cx: &RuleContext<'_>) -> Option<Alternative
         plan
     });
     Some(Alternative::new(plan, inputs))
+}
+
+/// Whether neither the type of a value nor a condition on its table rules NULL out.
+fn may_be_null(value: &Expr, rows: &Logical) -> bool {
+    let is_filtered = match (value, rows) {
+        (Expr::Column(column), Logical::DataSource(source)) => {
+            source.conditions.iter().any(|condition| rejects_nulls(condition, &[column.unique_id].into()))
+        }
+        _ => false,
+    };
+    !is_filtered && !value.field_type_ref().is_not_null()
 }

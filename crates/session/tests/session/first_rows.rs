@@ -10,12 +10,12 @@ use crate::harness::{Answer, Regions, open, root};
 use crate::nodes::{must, values};
 
 const ROWS: usize = 3_000;
-const QUERIES: usize = 140;
+const QUERIES: usize = 147;
 
 /// `computed` has an unread virtual column.
 const TABLES: [&str; 4] = ["plain", "computed", "shown", "(SELECT * FROM plain)"];
 const RANGES: [&str; 6] = ["k = ?", "? = k", "k <=> ?", "k IS NULL", "NOT k", "e = 'b'"];
-const SHAPES: [&str; 17] = [
+const SHAPES: [&str; 21] = [
     "SELECT MAX(n) FROM TABLE t WHERE RANGE",
     "SELECT MIN(n), MAX(n) FROM TABLE t WHERE RANGE",
     "SELECT MIN(id), MAX(id) FROM TABLE t",
@@ -33,6 +33,10 @@ const SHAPES: [&str; 17] = [
     "SELECT o.id, t.id FROM owner o JOIN TABLE t ON e = 'b' AND t.n = o.k + 4 WHERE o.id <> ? ORDER BY 1",
     "SELECT (SELECT id FROM TABLE t WHERE e = 'c' AND n > o.k ORDER BY n LIMIT 1) FROM owner o ORDER BY id",
     "SELECT o.name FROM owner o LEFT JOIN TABLE t ON t.id = o.k + 9 ORDER BY o.id",
+    "SELECT id FROM TABLE t WHERE n > (SELECT AVG(k) FROM owner WHERE id <> ?) ORDER BY id LIMIT 3",
+    "SELECT id FROM TABLE t WHERE n > ALL (SELECT k FROM owner WHERE id < 4 - ?) ORDER BY id DESC LIMIT 3",
+    "SELECT id FROM owner WHERE id <> ? AND (name = 'o1' OR k IN (SELECT id FROM TABLE t)) ORDER BY id",
+    "SELECT id FROM owner WHERE id = ? AND k NOT IN (SELECT k FROM TABLE t WHERE k IS NOT NULL)",
 ];
 
 async fn load(session: &mut Session, database: &str, keys: &str) {
@@ -99,6 +103,38 @@ async fn a_search_without_a_match_is_not_repeated_for_each_outer_row() {
         let sql = format!("EXPLAIN DELETE FROM owner o WHERE NOT EXISTS (SELECT * FROM {search})");
         let Answer::Rows(plan) = must(&mut session, &sql).await else { panic!("{sql}") };
         assert_eq!(plan.iter().any(|node| node[0].contains("Apply")), is_repeated, "{sql}");
+    }
+    database.close().await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_range_between_outer_values_is_read_from_an_index() {
+    let database = open(Regions::One).await;
+    let [mut indexed, mut scanned] = [(); 2].map(|()| root(&database));
+    load(&mut indexed, "indexed", ", KEY (n)").await;
+    load(&mut scanned, "scanned", "").await;
+    // Without locks, comparing all pairs of these small tables is cheaper. A derived table is not locked.
+    let shapes = [
+        "o.id, t.id FROM owner o JOIN TABLE t ON BAND ORDER BY 1, 2 FOR SHARE",
+        "o.id, t.id FROM owner o LEFT JOIN TABLE t ON BAND AND t.k <> o.id ORDER BY 1, 2 FOR UPDATE",
+        "o.id, COUNT(*) FROM TABLE t, owner o WHERE BAND GROUP BY 1 ORDER BY 1 FOR UPDATE",
+    ];
+    let bands = [
+        "t.n BETWEEN LOW AND HIGH",
+        "LOW < t.n AND HIGH > t.n",
+        "t.n >= LOW AND t.n < HIGH",
+        "t.n <= HIGH AND t.n > LOW",
+    ];
+    let bounds = ["o.k", "o.id", "o.k + ?", "o.id * ?", "o.k - ?", "o.id + o.k"];
+    let mut rng = StdRng::seed_from_u64(1);
+    for shape in shapes.iter().cycle().take(24) {
+        let [table, band, low, high] = [&TABLES[..3], &bands[..], &bounds[..], &bounds[..]]
+            .map(|choices| *choices.choose(&mut rng).unwrap());
+        let band = band.replace("LOW", low).replace("HIGH", high);
+        let sql = format!("SELECT {shape}").replace("TABLE", table).replace("BAND", &band);
+        let sql = sql.replace('?', &rng.random_range(0..9).to_string());
+        assert_eq!(values(&mut indexed, &sql).await, values(&mut scanned, &sql).await, "{sql}");
+        assert!(rows_read(&mut indexed, &sql).await < ROWS / 6, "{sql}");
     }
     database.close().await;
 }

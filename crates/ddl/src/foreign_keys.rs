@@ -256,20 +256,23 @@ pub(crate) fn check_own_columns(table: &TableInfo) -> Result<(), DdlError> {
         let assignment = match (key.on_update, key.on_delete) {
             (ForeignKeyInfo::SET_NULL, _) => Some("ON UPDATE SET NULL"),
             (ForeignKeyInfo::CASCADE, _) => Some("ON UPDATE CASCADE"),
-            (ForeignKeyInfo::SET_DEFAULT, _) => Some("ON UPDATE SET DEFAULT"),
             (_, ForeignKeyInfo::SET_NULL) => Some("ON DELETE SET NULL"),
-            (_, ForeignKeyInfo::SET_DEFAULT) => Some("ON DELETE SET DEFAULT"),
             _ => None,
         };
+        // SET DEFAULT acts as RESTRICT, but MySQL refuses it beside a CHECK constraint as if it assigned a value.
+        let excludes_checks =
+            assignment.is_some() || [key.on_delete, key.on_update].contains(&ForeignKeyInfo::SET_DEFAULT);
         for column in key.columns.iter().filter_map(|name| table.column(name.lower())) {
             let name = &column.name;
-            if let Some(action) = assignment {
-                if column.is_generated() {
-                    return Err(refuse(ErrorCode::WrongFkOptionForGeneratedColumn, &[&action]));
-                }
-                if let Some(check) = table.checks.iter().find(|check| check.columns.contains(name)) {
-                    return Err(raise(codes::CHECK_ON_REFERENTIAL_ACTION, &[name, &check.name, &key.name]));
-                }
+            if let Some(action) = assignment
+                && column.is_generated()
+            {
+                return Err(refuse(ErrorCode::WrongFkOptionForGeneratedColumn, &[&action]));
+            }
+            if excludes_checks
+                && let Some(check) = table.checks.iter().find(|check| check.columns.contains(name))
+            {
+                return Err(raise(codes::CHECK_ON_REFERENTIAL_ACTION, &[name, &check.name, &key.name]));
             }
             if column.is_virtual_generated() {
                 return Err(raise(codes::FOREIGN_KEY_ON_VIRTUAL_COLUMN, &[&key.name, name]));
@@ -301,9 +304,6 @@ fn check_key(
     }
     if table.foreign_keys.iter().any(|other| other.name == key.name && other.id != key.id) {
         return Err(refuse(ErrorCode::DupConstraintName, &[&"foreign key", &key.name]));
-    }
-    if checks == Checks::On && [key.on_delete, key.on_update].contains(&ForeignKeyInfo::SET_DEFAULT) {
-        return Err(refuse(ErrorCode::CannotAddForeign, &[]));
     }
     let is_own = key.ref_schema == database.name && key.ref_table == table.name;
     let parent: &TableInfo = match schema.table(key.ref_schema.lower(), key.ref_table.lower()) {

@@ -20,7 +20,7 @@ use tidewater_plan::{InsertSource, PhysicalPlan, ScanColumn, WriteTable};
 use tidewater_stats::{StatsProvider, TableStats};
 use tidewater_types::{Charset, Collation, Datum, EvalType, FieldType, SqlMode, Time, TypeCode, TypeFlags};
 
-use crate::binder::untyped::NumberForm;
+use crate::binder::untyped::{NumberForm, TimeForm};
 use crate::binder::{Binder, is_whole};
 use crate::estimate::as_stored;
 use crate::expr_tools::{as_call, column_ids, correlated_ids, has_parameter, visit};
@@ -81,6 +81,7 @@ enum Guard {
     DateTime { fsp: u8 },
     NoOffset,
     Form(Option<NumberForm>),
+    TimeForm(Option<TimeForm>),
     Equal(Datum),
 }
 
@@ -306,6 +307,11 @@ impl ValueDependence {
         self.guards.push((index, Guard::Form(form)));
     }
 
+    /// Restricts the plan to strings that are dates of one form, or that are none.
+    pub(crate) fn require_time_form(&mut self, index: usize, form: Option<TimeForm>) {
+        self.guards.push((index, Guard::TimeForm(form)));
+    }
+
     /// Records a number of a `LIMIT` clause.
     pub(crate) fn note_limit(&mut self, number: &ast::Expr, eval: &EvalContext) {
         self.limits.push(match number {
@@ -512,6 +518,7 @@ impl Guard {
             (Self::Any, _) => true,
             (Self::Equal(own), _) => own == value,
             (Self::Form(form), _) => *form == NumberForm::of(value),
+            (Self::TimeForm(form), _) => *form == TimeForm::of(value),
             (Self::Integer, _) => is_whole(value),
             (Self::NoOffset, _) => !matches!(value, Datum::Bytes(text) if ends_with_offset(text)),
             (Self::Ascii, Datum::Bytes(text)) => text.is_ascii(),

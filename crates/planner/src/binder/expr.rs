@@ -540,7 +540,7 @@ impl Binder<'_> {
             case.otherwise.as_ref().map(|otherwise| self.bind_expr(env, otherwise)).transpose()?;
         let results =
             case.branches.iter().zip(&mut branches).map(|(written, bound)| (&written.1, &mut bound.1));
-        self.type_parameters(results.chain(case.otherwise.as_ref().zip(otherwise.as_mut())));
+        self.type_result_parameters(results.chain(case.otherwise.as_ref().zip(otherwise.as_mut())));
         if let Some((written, mut operand)) =
             case.operand.as_ref().zip(operand.clone()).filter(|(_, own)| !own.is_constant())
         {

@@ -51,10 +51,11 @@ impl Binder<'_> {
             args[2] = Expr::literal(Datum::Null, self.returning_type(to)?);
         }
         match call.name.as_str() {
-            "coalesce" | "ifnull" | "nullif" | "field" | "greatest" | "least" => {
-                self.type_parameters(call.args.iter().zip(&mut args))
+            "coalesce" | "ifnull" | "greatest" | "least" => {
+                self.type_result_parameters(call.args.iter().zip(&mut args))
             }
-            "if" => self.type_parameters(call.args.iter().zip(&mut args).skip(1)),
+            "nullif" | "field" => self.type_parameters(call.args.iter().zip(&mut args)),
+            "if" => self.type_result_parameters(call.args.iter().zip(&mut args).skip(1)),
             _ => {}
         }
         // Only the second argument may be converted, because the first is the result.

@@ -1,12 +1,13 @@
-//! Strings that a client binds to `?` among numbers or binary strings.
+//! Strings that a client binds to `?` among numbers, dates or binary strings.
 //!
 //! Many drivers send decimals and long integers as strings. MySQL gives such a parameter the type of the other
 //! operands. As a string it would be computed as a double, and `price * ?` or `COALESCE(?, id)` would lose digits.
-//! `IF(c, ?, f)` would be a string, which has only six digits of a FLOAT.
+//! `IF(c, ?, f)` would be a string, which has only six digits of a FLOAT. Dates arrive as strings too, and
+//! `COALESCE(ended, ?)` would be compared and returned as text.
 
 use tidewater_expr::{Expr, build_cast};
 use tidewater_parser::ast;
-use tidewater_types::{Datum, EvalType, FieldType, TypeCode, TypeFlags};
+use tidewater_types::{Datum, EvalType, FieldType, SqlMode, Time, TypeCode, TypeFlags};
 
 use super::Binder;
 
@@ -38,7 +39,72 @@ impl NumberForm {
     }
 }
 
+/// What decides the type of a string that is a valid date in ISO form, without an offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TimeForm {
+    Date,
+    DateTime,
+}
+
+impl TimeForm {
+    pub(crate) fn of(value: &Datum) -> Option<Self> {
+        const LONGEST: &[u8] = b"0000-00-00 00:00:00.000000000";
+        let Datum::Bytes(text) = value else { return None };
+        let form = match text.len() {
+            10 => Self::Date,
+            19 | 21..=29 => Self::DateTime,
+            _ => return None,
+        };
+        let text = std::str::from_utf8(text).ok()?;
+        let shape = text.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte });
+        let is_valid = shape.eq(LONGEST[..text.len()].iter().copied())
+            && Time::parse(text, 6, SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE).is_ok();
+        is_valid.then_some(form)
+    }
+}
+
 impl Binder<'_> {
+    /// [`Self::type_parameters`] for the possible results of a conditional function. If the other operands are dates,
+    /// the bound strings become dates too, unless one of them is not a date.
+    pub(super) fn type_result_parameters<'e>(
+        &mut self,
+        operands: impl IntoIterator<Item = (&'e ast::Expr, &'e mut Expr)>,
+    ) {
+        let mut operands: Vec<_> = operands.into_iter().collect();
+        let (mut untyped, mut others) = (Vec::new(), Vec::new());
+        for (position, (written, operand)) in operands.iter().enumerate() {
+            match **written {
+                ast::Expr::Parameter(index) if self.is_untyped(index) => untyped.push((position, index)),
+                _ => others.push(operand.field_type_ref().code),
+            }
+        }
+        others.retain(|code| *code != TypeCode::Null);
+        let are_dates = others
+            .iter()
+            .all(|code| matches!(code, TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp));
+        if others.is_empty() || !are_dates {
+            return self.type_parameters(operands);
+        }
+        let mut forms = Vec::new();
+        for &(_, index) in &untyped {
+            let form = self.cx.eval.params.get(index).and_then(TimeForm::of);
+            match &mut self.template {
+                Some(template) => template.require_time_form(index, form),
+                None => self.cacheable = false,
+            }
+            forms.push(form);
+        }
+        if forms.contains(&None) {
+            return;
+        }
+        let has_time_of_day =
+            forms.contains(&Some(TimeForm::DateTime)) || others.iter().any(|code| *code != TypeCode::Date);
+        let to = if has_time_of_day { FieldType::datetime(6) } else { FieldType::date() };
+        for (position, _) in untyped {
+            convert(operands[position].1, to.clone());
+        }
+    }
+
     /// Converts the bound strings among some operands to numbers, if the other operands are numbers. Among exact
     /// numbers, a string that is no number stays as it is.
     pub(super) fn type_parameters<'e>(

@@ -115,11 +115,16 @@ pub(crate) async fn create_view(
 
 /// Whether a view is valid and statements can write through it.
 pub fn is_writable_view(schema: &InfoSchema, database: &str, view: &TableInfo, reader: &EvalContext) -> bool {
-    let is_inner =
-        |query: &ast::Query| query.as_select().is_none_or(|select| !select.from.iter().any(has_outer_join));
     !view.is_virtual()
         && view_output(schema, database, view, reader).is_ok()
-        && has_updatable_table(schema, view, is_inner)
+        && has_updatable_table(schema, view, has_only_inner_joins)
+}
+
+fn has_only_inner_joins(mut query: &ast::Query) -> bool {
+    while let ast::QueryBody::Query(inner) = &query.body {
+        query = inner;
+    }
+    query.as_select().is_none_or(|select| !select.from.iter().any(has_outer_join))
 }
 
 /// Whether a stored table is reached through updatable views that `accepts`. Binding has shown that they form no cycle.

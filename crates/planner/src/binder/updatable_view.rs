@@ -49,8 +49,36 @@ impl Binder<'_> {
 /// Whether a view's own query lets statements write through it. The views below it may not.
 pub fn is_updatable(view: &TableInfo) -> bool {
     let Some(view) = &view.view else { return false };
-    let parsed = parse_one(&view.select, &ParserOptions::default()).map(|parsed| parsed.statement);
-    matches!(parsed, Ok(ast::Statement::Query(query)) if is_mergeable(view, &query))
+    matches!(parse_view(view), Some(ast::Statement::Query(query)) if is_mergeable(view, &query))
+}
+
+/// Parses the query of a view, as one block if only parentheses keep it from being mergeable.
+pub(super) fn parse_view(view: &ViewInfo) -> Option<ast::Statement> {
+    let mut statement = parse_one(&view.select, &ParserOptions::default()).ok()?.statement;
+    if let ast::Statement::Query(query) = &mut statement
+        && let Some(block) = as_one_block(query)
+    {
+        **query = block;
+    }
+    Some(statement)
+}
+
+/// Moves the clauses of `WITH .. (SELECT ..) ORDER BY ..` into the parentheses.
+fn as_one_block(query: &ast::Query) -> Option<ast::Query> {
+    let outer = unparenthesized(query);
+    let ast::QueryBody::Query(inner) = &outer.body else { return None };
+    let inner = unparenthesized(inner);
+    let fits = outer.limit.is_none()
+        && outer.locks.is_empty()
+        && inner.with.is_none()
+        && inner.locks.is_empty()
+        && (outer.order_by.is_empty() || inner.order_by.is_empty());
+    (fits && is_mergeable_query(inner)).then(|| {
+        let mut block = inner.clone();
+        block.with.clone_from(&outer.with);
+        block.order_by.extend_from_slice(&outer.order_by);
+        block
+    })
 }
 
 pub(super) fn is_mergeable(view: &ViewInfo, query: &ast::Query) -> bool {

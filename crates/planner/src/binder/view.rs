@@ -9,7 +9,7 @@ use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_types::{Charset, Collation, ErrorCode, SqlError};
 
 use super::from::{From, name_derived};
-use super::updatable_view::{has_outer_join, is_mergeable};
+use super::updatable_view::{has_outer_join, is_mergeable, parse_view};
 use super::written::ViewNote;
 use super::{Binder, Bound, ScopeColumn};
 use crate::{OutputColumn, PlanContext, PlanError, TableAccess};
@@ -26,9 +26,9 @@ impl Binder<'_> {
         let view = info.view.as_ref().expect("the caller checked");
         let invalid =
             || PlanError::InvalidView { database: database.to_string(), view: info.name.to_string() };
-        let mut parsed = parse_one(&view.select, &ParserOptions::default()).map_err(|_| invalid())?;
+        let mut statement = parse_view(view).ok_or_else(invalid)?;
         let alias = factor.alias.clone().unwrap_or_else(|| info.name.as_str().into());
-        let ast::Statement::Query(query) = &*self.with_view_hints(&alias, &mut parsed.statement) else {
+        let ast::Statement::Query(query) = &*self.with_view_hints(&alias, &mut statement) else {
             return Err(invalid());
         };
         if self.views.contains(&info.id) {

@@ -75,6 +75,27 @@ async fn a_library_without_the_old_plugin_is_asked_for_what_it_has() {
 }
 
 #[tokio::test]
+async fn only_a_client_that_handles_expired_passwords_can_change_to_such_an_account() {
+    /// `CLIENT_CAN_HANDLE_EXPIRED_PASSWORDS`, in the third byte of the capabilities.
+    const HANDLES_EXPIRED: u8 = 1 << 6;
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let server = ServerProcess::start(folder.path());
+    let mut admin = server.connect().await;
+    admin.query_drop("CREATE USER expired PASSWORD EXPIRE").await.expect("an account");
+    let [low, high] = 1862_u16.to_le_bytes();
+    for (flag, expected) in [(0, [0xff, low, high]), (HANDLES_EXPIRED, [0, 0, 0])] {
+        let mut socket = TcpStream::connect(("127.0.0.1", server.port)).await.expect("the server listens");
+        read_packet(&mut socket).await;
+        let mut login = response("root");
+        login[2] |= flag;
+        write_packet(&mut socket, 1, &login).await;
+        assert_eq!(read_packet(&mut socket).await[0], 0);
+        write_packet(&mut socket, 0, b"\x11expired\0\0\0\xff\0caching_sha2_password\0").await;
+        assert_eq!(read_packet(&mut socket).await[..3], expected);
+    }
+}
+
+#[tokio::test]
 async fn clients_are_told_the_version_that_the_operator_names() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let server = ServerProcess::start_with(folder.path(), &["--server-version", "8.4.3-ours"]);

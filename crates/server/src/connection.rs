@@ -528,6 +528,7 @@ impl Connection {
         let mut result = self.session.change_user(self.options.clone()).await;
         self.log_login("Change user");
         self.session.enforce_account_limits().map_err(ConnectionError::Refused)?;
+        handshake::check_password_expiry(&self.session, self.capabilities)?;
         if let (Ok(_), Some(database)) = (&result, &parsed.database) {
             result = self.session.use_database(database).await;
         }

@@ -144,13 +144,22 @@ async fn log_in(
     )?;
     options.account = Some((account.user, account.host));
     let mut session = open_session(shared, &options).await?;
+    check_password_expiry(&session, capabilities)?;
+    session.run_init_connect().await.map_err(ConnectionError::Refused)?;
+    Ok(Welcome { session, capabilities, nonce, options })
+}
+
+/// Refuses an account with an expired password, unless the client has announced that it can change it.
+pub fn check_password_expiry(
+    session: &Session,
+    capabilities: CapabilityFlags,
+) -> Result<(), ConnectionError> {
     if session.is_password_expired()
         && !capabilities.contains(CapabilityFlags::CLIENT_CAN_HANDLE_EXPIRED_PASSWORDS)
     {
         return Err(ConnectionError::Refused(SqlError::with(ErrorCode::MustChangePasswordLogin, &[])));
     }
-    session.run_init_connect().await.map_err(ConnectionError::Refused)?;
-    Ok(Welcome { session, capabilities, nonce, options })
+    Ok(())
 }
 
 /// Opens a session; a default database that does not exist or may not be used is an error here.

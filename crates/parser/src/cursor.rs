@@ -62,14 +62,14 @@ impl<'a> Cursor<'a> {
         std::str::from_utf8(self.source(lexeme)).unwrap_or_default()
     }
 
-    /// The word at the position; empty when there is none.
+    /// The word at the position; empty when there is none, or if it qualifies a name and so cannot be a keyword.
     pub fn word(&self) -> &'a str {
         self.word_at(0)
     }
 
     pub fn word_at(&self, ahead: usize) -> &'a str {
         let lexeme = self.lexeme(self.position + ahead);
-        if lexeme.kind == Kind::Word { self.word_of(lexeme) } else { "" }
+        if lexeme.kind == Kind::Word && !lexeme.is_qualifier(self.text) { self.word_of(lexeme) } else { "" }
     }
 
     pub fn advance(&mut self) {

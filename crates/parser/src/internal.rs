@@ -55,10 +55,11 @@ pub fn tokens(sql: &str, sql_mode: SqlMode) -> Vec<Token> {
     for lexeme in lexemes {
         let range = lexeme.start as usize..lexeme.end as usize;
         let source = sql.get(range.clone()).unwrap_or_default();
-        let follows_period = tokens.last().is_some_and(|last| last.kind == TokenKind::Period);
+        let is_name = lexeme.is_qualifier(sql.as_bytes())
+            || tokens.last().is_some_and(|last| last.kind == TokenKind::Period);
         let kind = match lexeme.kind {
             Kind::End => continue,
-            Kind::Word if !follows_period && crate::words::is_reserved(source) => TokenKind::Reserved,
+            Kind::Word if !is_name && crate::words::is_reserved(source) => TokenKind::Reserved,
             Kind::Word => TokenKind::Word,
             Kind::QuotedName => TokenKind::QuotedName,
             Kind::String => TokenKind::String,

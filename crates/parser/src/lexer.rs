@@ -120,6 +120,13 @@ pub(crate) struct Lexeme {
     pub ordinal: u32,
 }
 
+impl Lexeme {
+    /// Whether a period and an unquoted name follow at once, as in `order.id`. Such a word is never a keyword.
+    pub fn is_qualifier(self, text: &[u8]) -> bool {
+        matches!(text.get(self.end as usize..), Some([b'.', next, ..]) if is_name_part(*next))
+    }
+}
+
 /// Splits a text into the lexemes of one statement after the other.
 #[derive(Clone, Debug)]
 pub(crate) struct Lexer<'a> {

@@ -250,17 +250,12 @@ impl Cursor<'_> {
 
     fn convert_word(&mut self, converted: &mut Converted) -> Result<()> {
         let index = self.position;
-        let word = self.word();
+        let word = self.word_of(self.peek());
         let after_period = index > 0 && self.lexeme(index - 1).kind == Kind::Period;
-        if after_period {
-            converted.push(
-                index,
-                Token::Word(Word {
-                    value: word.to_owned(),
-                    quote_style: Some('`'),
-                    keyword: Keyword::NoKeyword,
-                }),
-            );
+        if after_period || self.peek().is_qualifier(self.text) {
+            let quote_style = (after_period || words::is_reserved(word)).then_some('`');
+            let name = Word { value: word.to_owned(), quote_style, keyword: Keyword::NoKeyword };
+            converted.push(index, Token::Word(name));
             self.advance();
             return Ok(());
         }

@@ -406,8 +406,8 @@ impl Cursor<'_> {
             } else if self.eat_word("STORAGE") {
                 self.require(self.is_one_of(&["DISK", "MEMORY", "DEFAULT"]))?;
                 ColumnOption::Storage(self.ident_or_text()?.to_uppercase())
-            } else if self.eat_words(&["NOT", "SECONDARY"]) {
-                // There is no secondary engine from which to exclude the column.
+            } else if self.eat_words(&["NOT", "SECONDARY"]) || self.skip_secondary_engine_attribute()? {
+                // There is no secondary engine.
                 continue;
             } else if self.eat_word("VISIBLE") {
                 ColumnOption::Visible(true)

@@ -281,9 +281,19 @@ impl Cursor<'_> {
         Ok(IndexPart { key, descending })
     }
 
+    /// Returns whether a column or index has `SECONDARY_ENGINE_ATTRIBUTE [=] '..'` here.
+    pub(super) fn skip_secondary_engine_attribute(&mut self) -> Result<bool> {
+        let is_found = self.eat_word("SECONDARY_ENGINE_ATTRIBUTE");
+        if is_found {
+            self.eat(Kind::Eq);
+            self.string()?;
+        }
+        Ok(is_found)
+    }
+
     fn index_options(&mut self, kind: IndexKind, options: &mut IndexOptions) -> Result<()> {
         loop {
-            if self.index_type(kind, options)? {
+            if self.index_type(kind, options)? || self.skip_secondary_engine_attribute()? {
                 continue;
             }
             if self.eat_word("COMMENT") {

@@ -287,6 +287,13 @@ impl Cursor<'_> {
                 self.advance();
                 return Ok(());
             }
+            // `sqlparser` takes these for quantifiers after any operator.
+            3 | 4 if self.is_one_of(&["ANY", "SOME"]) && self.kind_at(1) != Kind::LeftParen => {
+                let name = Word { value: word.to_owned(), quote_style: None, keyword: Keyword::NoKeyword };
+                converted.push(index, Token::Word(name));
+                self.advance();
+                return Ok(());
+            }
             4 if self.is_words(&["LOCK", "IN", "SHARE", "MODE"]) => return self.convert_lock(converted),
             4 | 8 if self.is_word_at(1, "VALUE") => {
                 if let Some(function) = self.sequence_words() {

@@ -17,6 +17,7 @@ mod common_table;
 mod comparison;
 mod constant_rows;
 mod definition;
+mod derived_order;
 mod distinct_order;
 mod dml;
 mod errors;

@@ -91,7 +91,11 @@ impl Binder<'_> {
                 return self.bind_limit(bound, query.limit.as_ref());
             }
             ast::QueryBody::Select(select) => {
-                let bound = self.bind_select(select, &query.order_by, &query.locks)?;
+                let mut bound = self.bind_select(select, &query.order_by, &query.locks)?;
+                let shows_order = query.limit.is_some() || self.depth == 0;
+                if select.distinct && query.order_by.is_empty() && shows_order {
+                    self.keep_derived_order(&mut bound.plan)?;
+                }
                 return self.bind_limit(bound, query.limit.as_ref());
             }
             body => self.bind_body(body)?,

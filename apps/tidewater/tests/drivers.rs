@@ -28,6 +28,20 @@ async fn the_database_decides_the_version() {
 }
 
 #[tokio::test]
+async fn a_statement_that_reads_warnings_does_not_report_them_as_its_own() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let server = ServerProcess::start(folder.path());
+    let mut conn = server.connect().await;
+    conn.query_drop("SELECT 'a' + 0").await.expect("a query");
+    assert_eq!(conn.get_warnings(), 1);
+    for sql in ["SHOW WARNINGS", "SHOW ERRORS", "SHOW COUNT(*) WARNINGS", "GET DIAGNOSTICS @n = NUMBER"] {
+        conn.query_drop(sql).await.expect(sql);
+        assert_eq!(conn.get_warnings(), 0, "{sql}");
+    }
+    assert_eq!(conn.query_first::<u16, _>("SHOW COUNT(*) WARNINGS").await.expect("a query"), Some(1));
+}
+
+#[tokio::test]
 async fn results_are_described_as_in_mysql() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let server = ServerProcess::start(folder.path());

@@ -8,13 +8,15 @@ pub struct WarningList {
     warnings: Warnings,
     /// `sql_notes` is off.
     without_notes: bool,
+    /// How many of the warnings an earlier statement raised.
+    inherited: u32,
 }
 
 impl WarningList {
     /// An empty list, in which notes are left out unless `sql_notes` is on.
     #[inline]
     pub fn new(sql_notes: bool) -> Self {
-        Self { warnings: Warnings::default(), without_notes: !sql_notes }
+        Self { warnings: Warnings::default(), without_notes: !sql_notes, inherited: 0 }
     }
 
     /// The form expressions push to.
@@ -38,10 +40,17 @@ impl WarningList {
         self.push(Warning { level: WarningLevel::Note, code, message });
     }
 
-    /// Returns the number of warnings, as far as the protocol can report it.
+    /// Keeps the list for a statement that reads it. That statement does not count these warnings as its own, or a
+    /// driver that answers warnings with `SHOW WARNINGS` would never stop.
+    #[doc(hidden)]
+    pub fn inherit(&mut self) {
+        self.inherited = u32::try_from(self.total()).unwrap_or(u32::MAX);
+    }
+
+    /// Returns the number of the statement's own warnings, as far as the protocol can report it.
     #[inline]
     pub fn count(&self) -> u16 {
-        u16::try_from(self.total()).unwrap_or(u16::MAX)
+        u16::try_from(self.total().saturating_sub(self.inherited as usize)).unwrap_or(u16::MAX)
     }
 
     /// Returns `@@warning_count`.

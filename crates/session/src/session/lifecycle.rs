@@ -204,7 +204,9 @@ impl Session {
                     has_lasting_effect(statement, commits_alone, self.transaction.keeps_ddl(&self.env))
                 });
                 self.env.process.outlives_client.store(is_lasting, Ordering::Relaxed);
-                if !statement.is_some_and(keeps_diagnostics) {
+                if statement.is_some_and(keeps_diagnostics) {
+                    self.env.statement.warnings.inherit();
+                } else {
                     self.env.statement.warnings = WarningList::new(self.env.vars.hot.notes);
                     self.programs.forget_signal();
                     self.env.statement.stale_read = None;

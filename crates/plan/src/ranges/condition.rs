@@ -264,6 +264,12 @@ fn compare(name: &str, value: &Datum, column: &RangeColumn) -> Option<Restrictio
             _ => Restriction::nothing(),
         };
     }
+    // Local times are compared, so these bounds lie before both passes of a repeated hour. A TIMESTAMP of the second
+    // pass sorts just after the same time in the first, and would leave nothing between itself and that.
+    let value = match (name, value) {
+        ("ge" | "lt", Datum::Time(time)) => &Datum::Time(local_part(*time)),
+        _ => value,
+    };
     let (value, exact) = match place(value, &column.field_type)? {
         Place::Exact(value) => (value, true),
         Place::Above(value) => (value, false),
